@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.coordinator.usage.policy_size import oversize_message, replica_sizes
+from dsdbd.coordinator.usage.policy_size import replica_sizes, size_warning
 from dsdbd.meta.commands import DeleteShardGroup
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.size_limits import excess_of, size_limits
@@ -58,7 +58,7 @@ class SizeRetention(LeaderJob):
         """Measure the limited retention policies, and delete their excess."""
         state, began_s = self._node.metadata.state, time.monotonic()
         policies = {key: lookups.policy(state, *key) for key in size_limits(state)}
-        sizes, _ = await replica_sizes(self._node, policies.values())
+        sizes, _ = await replica_sizes(self._node, policies.values(), flushes=False)
         self._took_s = self._took_s[1], time.monotonic() - began_s
         self._oversized = {key: message for key, message in self._oversized.items() if key in policies}
         for (database, _), policy in policies.items():
@@ -68,8 +68,8 @@ class SizeRetention(LeaderJob):
         assert policy.size_limit is not None
         excess, max_bytes = excess_of(policy, sizes, self.agreed_now_ns()), policy.size_limit.max_bytes
         self._oversized.pop((database, policy.name), None)
-        if excess.remaining_bytes > max_bytes:
-            self._oversized[database, policy.name] = oversize_message(database, policy, excess.remaining_bytes)
+        if warning := size_warning(database, policy, excess):
+            self._oversized[database, policy.name] = warning
         for group, size_bytes in excess.groups:
             keep_ns = self._keep_ns if group.id in excess.restorable else 0
             if not await self.propose(DeleteShardGroup(database, policy.name, group.id, keep_ns, max_bytes)):

@@ -8,7 +8,7 @@ import structlog
 
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.coordinator.statements import continuous_queries, undrop, users
-from dsdbd.coordinator.usage.policy_size import oversize_message, replica_sizes
+from dsdbd.coordinator.usage.policy_size import replica_sizes, size_warning
 from dsdbd.errors import MetaRejected, NotFound, RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.statements import exemptions_text
@@ -86,9 +86,9 @@ async def _warn_of_size(statement: ast.AlterRetentionPolicy, context: StatementC
     """Warn if a new size limit cannot be met. The health check repeats this for clients that hide warnings."""
     policy = find_policy(context.node.metadata.state, statement.database, statement.name)
     if policy is not None and policy.size_limit is not None:
-        sizes, _ = await replica_sizes(context.node, [policy])
-        if (size_bytes := excess_of(policy, sizes, context.now_ns).remaining_bytes) > policy.size_limit.max_bytes:
-            context.cancelled.options.warning = oversize_message(statement.database, policy, size_bytes)
+        sizes, _ = await replica_sizes(context.node, [policy], flushes=True)
+        if warning := size_warning(statement.database, policy, excess_of(policy, sizes, context.now_ns)):
+            context.cancelled.options.warning = warning
 
 
 async def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:

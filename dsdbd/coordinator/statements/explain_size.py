@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.coordinator.statements.context import table_rows
 from dsdbd.coordinator.statements.ddl import policy_after
-from dsdbd.coordinator.usage.policy_size import oversize_message, replica_sizes
+from dsdbd.coordinator.usage.policy_size import replica_sizes, size_warning
 from dsdbd.errors import Unavailable
 from dsdbd.meta.state.size_limits import excess_of
 from dsdbd.text.times import time_text
@@ -20,13 +20,10 @@ if TYPE_CHECKING:
 async def explain_size(statement: ast.ExplainSize, context: StatementContext) -> list[SeriesRows]:
     """Return a table of the shard groups and a table of totals. Raises the errors of the explained statement."""
     policy = await policy_after(statement.statement, context)
-    sizes, silent = await replica_sizes(context.node, [policy])
+    sizes, silent = await replica_sizes(context.node, [policy], flushes=True)
     if silent and any(shard.id not in sizes for group in policy.shard_groups for shard in group.shards):
         raise Unavailable(f"the size of some shards is unknown, because {', '.join(silent)} did not respond; retry")
     excess, limit = excess_of(policy, sizes, context.now_ns), policy.size_limit
-    notice = ""
-    if limit is not None and excess.remaining_bytes > limit.max_bytes:
-        notice = oversize_message(statement.statement.database, policy, excess.remaining_bytes)
     rows = [(group.id, time_text(group.start_ns), time_text(group.end_ns), size) for group, size in excess.groups]
     oldest = next((time_text(group.start_ns) for group in policy.shard_groups[len(rows) :]), "")
     total = (
@@ -35,7 +32,7 @@ async def explain_size(statement: ast.ExplainSize, context: StatementContext) ->
         excess.remaining_bytes,
         0 if limit is None else limit.max_bytes,
         oldest,
-        notice,
+        size_warning(statement.statement.database, policy, excess),
     )
     columns = ("shard_groups_deleted", "bytes", "bytes_after", "max_bytes", "oldest_time_after", "warning")
     return [

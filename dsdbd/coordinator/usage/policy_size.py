@@ -15,12 +15,19 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.meta.state import RetentionPolicy
+    from dsdbd.meta.state.size_limits import Excess
+
+_TOLERATED_FACTOR = 1.1
+"""Some future points, such as forecasts, are no reason for a warning."""
 
 
-async def replica_sizes(node: LocalNode, policies: Iterable[RetentionPolicy]) -> tuple[dict[int, int], list[str]]:
+async def replica_sizes(
+    node: LocalNode, policies: Iterable[RetentionPolicy], *, flushes: bool
+) -> tuple[dict[int, int], list[str]]:
     """Return the size of each shard's largest reachable replica, and the addresses of the owners that did not respond.
 
-    A size consists of the shard's segments and of its WAL records that have not been flushed.
+    A size consists of the shard's segments. The WAL is no measure of unflushed rows, which can shrink sixtyfold, so a
+    caller that needs them counted passes ``flushes``.
     """
     owned: dict[int, list[int]] = {}
     for shard in (shard for policy in policies for group in policy.shard_groups for shard in group.shards):
@@ -31,7 +38,7 @@ async def replica_sizes(node: LocalNode, policies: Iterable[RetentionPolicy]) ->
 
     async def ask(address: str, shard_ids: list[int]) -> None:
         try:
-            response = await sizes_at(node.peers, address, shard_ids, only_points=True)
+            response = await sizes_at(node.peers, address, shard_ids, only_segments=True, flushes=flushes)
         except DSDBError:
             silent.append(address)
         else:
@@ -43,11 +50,20 @@ async def replica_sizes(node: LocalNode, policies: Iterable[RetentionPolicy]) ->
     return sizes, sorted(silent)
 
 
-def oversize_message(database: str, policy: RetentionPolicy, current_bytes: int) -> str:
-    """Return the warning about a retention policy whose current shard group alone exceeds the limit."""
-    assert policy.size_limit is not None
-    return (
-        f"the current shard group of {database}.{policy.name} has {size_text(current_bytes)}, which exceeds MAX SIZE "
-        f"{size_literal(policy.size_limit.max_bytes)}; it is not deleted, but all earlier points are, and it will be "
-        "too once it has ended. Raise the limit, or shorten the SHARD DURATION"
-    )
+def size_warning(database: str, policy: RetentionPolicy, excess: Excess) -> str:
+    """Return why a retention policy remains larger than its limit, or an empty string."""
+    if (limit := policy.size_limit) is None:
+        return ""
+    name, clause = f"{database}.{policy.name}", f"MAX SIZE {size_literal(limit.max_bytes)}"
+    if (current_bytes := excess.remaining_bytes - excess.future_bytes) > limit.max_bytes:
+        return (
+            f"the current shard group of {name} has {size_text(current_bytes)}, which exceeds {clause}; it is not "
+            "deleted, but all earlier points are, and it will be too once it has ended. Raise the limit, or shorten "
+            "the SHARD DURATION"
+        )
+    if excess.remaining_bytes > limit.max_bytes * _TOLERATED_FACTOR:
+        return (
+            f"{name} exceeds {clause}, because it has {size_text(excess.future_bytes)} of points with future "
+            "timestamps, which do not count; check the clocks of this host and of the clients"
+        )
+    return ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import math
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple, cast
@@ -52,6 +53,7 @@ from dsdbd.model.point_sets import (
     is_small,
 )
 from dsdbd.storage import Durability
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -492,12 +494,14 @@ class PointsWriter:
             # retention removes them later if they have really expired.
             return points, []
 
-        def explain(point: SentPoint) -> str:
-            return EXPIRED_REASON if point.time_ns < oldest_ns else ""
+        reason = EXPIRED_REASON
+        if count and policy.size_limit is not None and oldest_ns <= (policy.size_limit.expired_before_ns or -math.inf):
+            reason += f" (MAX SIZE has deleted the points before {time_text(oldest_ns)})"
 
-        return remaining, [
-            DroppedPoints(EXPIRED_REASON, count, cause=DropCause.EXPIRED, explain=explain)
-        ] if count else []
+        def explain(point: SentPoint) -> str:
+            return reason if point.time_ns < oldest_ns else ""
+
+        return remaining, [DroppedPoints(reason, count, cause=DropCause.EXPIRED, explain=explain)] if count else []
 
     async def _ensure_shard_groups(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]

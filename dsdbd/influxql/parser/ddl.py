@@ -305,8 +305,8 @@ def _max_size(cursor: Cursor) -> int:
     if cursor.accept_word("OFF") or cursor.accept("INF"):
         return 0
     token = cursor.take()
-    text = token.text if token.kind in ("DURATIONVAL", "INTEGER", "NUMBER") else ""
-    if token.kind != "DURATIONVAL" and cursor.kind == "IDENT" and (parse_size(text + cursor.text) is not None):
+    text = token.text if token.kind in ("DURATIONVAL", "INTEGER", "NUMBER", "STRING") else ""
+    if token.kind in ("INTEGER", "NUMBER") and cursor.kind == "IDENT" and (parse_size(text + cursor.text) is not None):
         text += cursor.take().text
     if (size_bytes := parse_size(text)) is None:
         raise cursor.expected(token, "OFF or a size with one of the units MB, GB, TB, MiB, GiB and TiB, such as 10GB")

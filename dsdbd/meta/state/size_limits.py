@@ -20,11 +20,13 @@ class Excess(NamedTuple):
     Attributes:
         groups: The shard groups to delete, oldest first, with their sizes.
         total_bytes: The size of the retention policy before the deletion.
+        future_bytes: The size of the groups that have not begun. They do not count towards the limit.
         restorable: The IDs of the groups that a recent change of the limit deletes, rather than the growth since then.
     """
 
     groups: list[tuple[ShardGroup, int]]
     total_bytes: int
+    future_bytes: int
     restorable: set[int]
 
     @property
@@ -48,16 +50,19 @@ def excess_of(policy: RetentionPolicy, shard_bytes: Mapping[int, int], now_ns: i
     """Return the oldest shard groups without which a policy fits its limit. A shard of unknown size counts as empty.
 
     The groups that have not ended are never deleted. Nor is the newest group that has begun and has points, because it
-    is the current one if the writers have paused, replay a history, or disagree with this clock.
+    is the current one if the writers have paused, replay a history, or disagree with this clock. Future groups do not
+    count, so that a client with a wrong clock cannot displace the history.
     """
     sized = [(one, sum(shard_bytes.get(shard.id, 0) for shard in one.shards)) for one in policy.shard_groups]
-    excess, limit = Excess([], sum(size for _, size in sized), set()), policy.size_limit
+    future_bytes = sum(size for one, size in sized if one.start_ns > now_ns)
+    excess, limit = Excess([], sum(size for _, size in sized), future_bytes, set()), policy.size_limit
+    sized = [(one, size) for one, size in sized if one.start_ns <= now_ns]
     if limit is None:
         return excess
-    current = max((at for at, (one, size) in enumerate(sized) if size and one.start_ns <= now_ns), default=0)
+    current = max((at for at, (_, size) in enumerate(sized) if size), default=0)
     is_recent = abs(now_ns - limit.set_ns) < _RECENT_CHANGE_NS
     earlier_bytes = sum(size for one, size in sized if one.id <= limit.last_group_id) if is_recent else 0
-    remaining_bytes = excess.total_bytes
+    remaining_bytes = excess.total_bytes - future_bytes
     for group, size in sized[:current]:
         if remaining_bytes <= limit.max_bytes:
             break

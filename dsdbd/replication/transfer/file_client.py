@@ -110,13 +110,18 @@ async def fetch(
 
 
 async def sizes_at(
-    peers: PeerClient, address: str, shard_ids: Iterable[int] = (), *, only_points: bool = False
+    peers: PeerClient,
+    address: str,
+    shard_ids: Iterable[int] = (),
+    *,
+    only_segments: bool = False,
+    flushes: bool = False,
 ) -> SizesResponse:
     """Return the sizes of the given shards on a node, or of all its shards if ``shard_ids`` is empty.
 
     Raises PeerUnreachable or the node's error.
     """
-    body = encode(SizesRequest(tuple(shard_ids), only_points))
+    body = encode(SizesRequest(tuple(shard_ids), only_segments, flushes))
     raw = await peers.call(address, "POST", "/internal/sizes", body, timeout_s=_SIZES_TIMEOUT_S)
     return decode_response(raw, SizesResponse, address)
 

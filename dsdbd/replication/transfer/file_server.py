@@ -143,14 +143,21 @@ class FileServer:
             found.timer.cancel()
         await asyncio.to_thread(found.held.close)
 
-    async def sizes(self, shard_ids: Collection[int], *, only_points: bool = False) -> dict[int, int]:
+    async def flush(self, shard_ids: Collection[int]) -> None:
+        """Flush the given local shards, as far as the disk allows."""
+        store = self._storage.require()
+        for shard in store.unflushed_shards():
+            if shard.shard_id in shard_ids:
+                with contextlib.suppress(OSError):  # A full disk is the usual reason for setting a size limit.
+                    await asyncio.to_thread(store.flush, shard.shard_id)
+
+    async def sizes(self, shard_ids: Collection[int], *, only_segments: bool = False) -> dict[int, int]:
         """Return the size in bytes of the given local shards, or of all if ``shard_ids`` is empty. Raises OSError."""
         store = self._storage.require()
         wanted = [shard for shard in store.shards() if not shard_ids or shard.shard_id in shard_ids]
-        if only_points:
-            # A flush between the two readings must not count its rows twice, so the files are read first.
+        if only_segments:
             return await asyncio.to_thread(
-                lambda: {one.shard_id: one.sizes(count_series=False).file_bytes + one.wal_bytes for one in wanted}
+                lambda: {one.shard_id: one.sizes(count_series=False).file_bytes for one in wanted}
             )
         return await asyncio.to_thread(
             lambda: {one.shard_id: tree_bytes(one.directory) + one.head_bytes for one in wanted}

@@ -72,8 +72,10 @@ class SizesRequest(msgspec.Struct, frozen=True, array_like=True):
     """The body of ``POST /internal/sizes``: the shards to measure, or an empty tuple for all of the node's shards."""
 
     shard_ids: tuple[int, ...] = ()
-    only_points: bool = False
-    """Whether to count only live segments and unflushed WAL records, and no temporary files. Needs feature level 11."""
+    only_segments: bool = False
+    """Whether to count only live segments, and neither unflushed rows nor temporary files. Needs feature level 11."""
+    flushes: bool = False
+    """Whether to flush the shards first. Needs feature level 11."""
 
 
 class SizesResponse(msgspec.Struct, frozen=True, array_like=True):

@@ -19,9 +19,11 @@ def test_the_excess_is_the_shortest_run_of_old_groups_that_fits_the_limit():
         assert deleted == list(groups[: len(deleted)])
         assert all(group.end_ns <= now for group in deleted)
         assert excess.remaining_bytes == size(kept)
+        begun = [group for group in kept if group.start_ns <= now]
+        assert excess.future_bytes == size(kept) - size(begun)
         if deleted:
-            assert size(kept) + size(deleted[-1:]) > limit.max_bytes
-            assert size(group for group in kept if group.start_ns <= now)
-        assert size(kept) <= limit.max_bytes or not size(group for group in kept[1:] if group.start_ns <= now)
-        earlier = [group for group in groups if group.id <= limit.last_group_id]
+            assert size(begun) + size(deleted[-1:]) > limit.max_bytes
+            assert size(begun)
+        assert size(begun) <= limit.max_bytes or not size(begun[1:])
+        earlier = [group for group in deleted + begun if group.id <= limit.last_group_id]
         assert excess.restorable == {one.id for at, one in enumerate(deleted) if size(earlier[at:]) > limit.max_bytes}

@@ -57,7 +57,7 @@ def test_growth_deletes_the_oldest_groups_for_good(cluster):
     events = node.call(lambda services: [one.message for one in services.node.events.since()])
     assert sum("exceeded MAX SIZE 1500kB" in message for message in events) == 6
 
-    assert b"points beyond retention policy" in fill(cluster, node, 4).body
+    assert b"points beyond retention policy (MAX SIZE has deleted" in fill(cluster, node, 4).body
     node.rows(f"{POLICY} MAX SIZE 1GB")
     assert fill(cluster, node, 4).status == 204
 
@@ -90,6 +90,30 @@ def test_a_limit_below_the_current_group_keeps_it_and_warns(cluster, age):
     assert "exceeds MAX SIZE 1MB" in node.status()["problems"][0]
     node.rows(f"{POLICY} MAX SIZE OFF")
     assert node.status()["problems"] == []
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_unflushed_rows_count_with_the_size_that_they_will_have(cluster, count):
+    node = cluster.grow(count)[0]
+    node.rows("CREATE DATABASE d WITH SHARD DURATION 1h")
+    for age in range(3, -1, -1):
+        start_ns = (time.time_ns() // HOUR_NS - age) * HOUR_NS
+        lines = (f'm v="{"same" * 200}" {start_ns + at}' for at in range(1000))
+        assert node.write("\n".join(lines), db="d").status == 204
+    fill(cluster, node, 4, 1.2)
+    assert sum(path.stat().st_size for path in node.root.glob("wal/*.wal")) > 5e6
+    node.rows(f"{POLICY} MAX SIZE 1MB")
+    cluster.advance(5)
+    assert ages(node) == [3, 2, 1, 0]
+
+
+def test_future_points_do_not_displace_the_history(cluster):
+    (node,) = start(cluster, clauses="MAX SIZE 1MB")
+    for age in (1, 0, -9000, -9001, -9002):
+        fill(cluster, node, age)
+    cluster.advance(62)
+    assert ages(node) == [1, 0]
+    assert "points with future timestamps" in node.status()["problems"][0]
 
 
 def test_the_wal_stays_small_although_another_database_is_not_flushed(cluster):
