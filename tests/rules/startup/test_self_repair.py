@@ -1,5 +1,6 @@
 """A single node starts by itself after a power failure has damaged its files, and never with less than it had."""
 
+import itertools
 import shutil
 
 import pytest
@@ -68,12 +69,12 @@ def test_a_journal_that_ends_early_at_a_record_is_completed(cluster):
     assert (node.root / f"{JOURNAL}.damaged").read_bytes() == earlier
 
 
-@pytest.mark.parametrize("damage", ["empty", "cut"])
-def test_the_node_stops_rather_than_forget_if_both_journals_are_damaged(cluster, damage):
+@pytest.mark.parametrize("damages", list(itertools.product(DAMAGES, repeat=2)), ids=", ".join)
+def test_the_node_stops_rather_than_forget_if_both_journals_are_damaged(cluster, damages):
     node = start(cluster)
     node.kill()
-    for path in (node.root / JOURNAL, node.root / f"{JOURNAL}.copy"):
-        path.write_bytes(DAMAGES[damage](path.read_bytes()))
+    for path, damage in zip((node.root / JOURNAL, node.root / f"{JOURNAL}.copy"), damages, strict=True):
+        path.write_bytes(DAMAGES[damage](path.read_bytes()) + b"?" * (damage == "cut"))  # never between two records
     refused(node, 11, "raft.journal")
 
 

@@ -86,17 +86,17 @@ class JournalCopy:
 def restore_journal(path: Path) -> bool:
     """Replace a journal that is damaged or lacks records of its copy, and return True if it was replaced.
 
-    Raises CorruptData if the copy proves a loss but is damaged itself, and OSError.
+    Raises CorruptData if the journal may have lost records and the copy is damaged too, and OSError.
     """
     copy = second_copy.read(second_copy.path_of(path))
     size_bytes = _HEADER.unpack_from(copy)[1] if len(copy) >= _HEADER.size else 0
-    if not copy.startswith(_header(size_bytes)):
-        return False
-    data = copy[_HEADER.size : _HEADER.size + size_bytes]
-    original, copied = _replay(second_copy.read(path)), _replay(data)
+    data, stored = copy[_HEADER.size : _HEADER.size + size_bytes], second_copy.read(path)
+    has_header = copy.startswith(_header(size_bytes))
+    original, copied = _replay(stored), _replay(data) if has_header else None
     if copied is None or copied.valid_bytes < size_bytes:
-        is_same_file = original is not None and data.startswith(records.file_header(original.salt))
-        if original is not None and is_same_file and original.valid_bytes < size_bytes:
+        # Without the size in its copy, a torn end of the journal cannot be told from the loss of synced records.
+        is_same_file = has_header and original is not None and data.startswith(records.file_header(original.salt))
+        if original is not None and original.valid_bytes < (size_bytes if is_same_file else len(stored)):
             raise CorruptData(f"the Raft journal {path} has lost its end, and its second copy is damaged too")
         return False
     if original is not None and _position(original) >= _position(copied):
