@@ -37,6 +37,7 @@ class Cause(enum.Enum):
     UNPARSABLE = "unable to parse"
     TYPE_CONFLICT = "^field type conflict"
     EXPIRED = "^points beyond retention policy"
+    SIZE_LIMITED = "has a MAX SIZE"
     OTHER_RESOLUTION = "^their time range already has data at another resolution"
     # The following are reported by Prometheus, VictoriaMetrics and similar servers.
     SOURCE_LIMIT = r"(?i)exceed|too many|\blimit\b|-search\.max|time-?out|timed out"

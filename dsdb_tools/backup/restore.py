@@ -81,6 +81,7 @@ class Restore:
         self._directory = open_directory(options)
         self._dropped: dict[str, int] = defaultdict(int)
         self._rows = 0
+        self._is_size_limited = False
         self._created: set[str] = set()
         self._verdicts: list[str] = []
         """The results of the verification, which are reported only if nothing at all is missing."""
@@ -169,8 +170,9 @@ class Restore:
         missing = sum(policy.missing for policy in compared) - dropped
         deleted = sum(policy.deleted for policy in compared)
         if missing > 0:
+            first = "remove the MAX SIZE that is reported above, and " if self._is_size_limited else ""
             raise ShellError(
-                f"the cluster is missing {missing} of {quantity(self._rows, 'row')}; run the same restore again"
+                f"the cluster is missing {missing} of {quantity(self._rows, 'row')}; {first}run the same restore again"
             )
         if deleted:
             raise ShellError(
@@ -248,6 +250,7 @@ class Restore:
             self._report(f"created {item}")
         for sentence in prepared.kept:
             self._report(sentence)
+            self._is_size_limited |= has_cause(sentence, Cause.SIZE_LIMITED)
         for database in databases:
             if f"database {self._options.new_database or database.name}" in prepared.made:
                 self._created.add(database.name)

@@ -80,9 +80,10 @@ export function makeSchema(names, {db, rp}, on) {
       showContent();
     };
     return h("label", {class: "policy"}, "Retention policy ", h("select", {onchange: change},
-      policies.map(({name, duration, default: isDefault}) => {
+      policies.map(({name, duration, maxSize, default: isDefault}) => {
         const value = isDefault ? "" : name;
-        return h("option", {value, selected: policy === value}, `${name} · ${duration === "0s" ? "infinite" : duration}`);
+        const kept = `${duration === "0s" ? "infinite" : duration}${maxSize ? `, up to ${maxSize}` : ""}`;
+        return h("option", {value, selected: policy === value}, `${name} · ${kept}`);
       })));
   }
 

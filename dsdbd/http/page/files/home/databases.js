@@ -28,7 +28,8 @@ export function retention(policies) {
   const policy = policies.find((one) => one.default) ?? policies[0];
   if (!policy) return "no retention policy";
   const others = policies.length - 1;
-  return `${kept(policy.duration)}${others ? `, and ${counted(others, "other policy", "other policies")}` : ""}`;
+  const size = policy.maxSize ? `, up to ${policy.maxSize}` : "";
+  return `${kept(policy.duration)}${size}${others ? `, and ${counted(others, "other policy", "other policies")}` : ""}`;
 }
 
 function kept(text) {
