@@ -11,6 +11,7 @@ from dsdbd.coordinator.usage.policy_size import replica_sizes, size_warning
 from dsdbd.meta.commands import DeleteShardGroup
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.size_limits import excess_of, size_limits
+from dsdbd.replication.transfer.messages import Measure
 from dsdbd.services.leader_job import LeaderJob
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ class SizeRetention(LeaderJob):
         """Measure the limited retention policies, and delete their excess."""
         state, began_s = self._node.metadata.state, time.monotonic()
         policies = {key: lookups.policy(state, *key) for key in size_limits(state)}
-        sizes, _ = await replica_sizes(self._node, policies.values(), flushes=False)
+        sizes, _ = await replica_sizes(self._node, policies.values(), Measure.SEGMENTS)
         self._took_s = self._took_s[1], time.monotonic() - began_s
         self._oversized = {key: message for key, message in self._oversized.items() if key in policies}
         for (database, _), policy in policies.items():
@@ -67,6 +68,9 @@ class SizeRetention(LeaderJob):
     async def _enforce(self, database: str, policy: RetentionPolicy, sizes: Mapping[int, int]) -> None:
         assert policy.size_limit is not None
         excess, max_bytes = excess_of(policy, sizes, self.agreed_now_ns()), policy.size_limit.max_bytes
+        if excess.groups:  # Points that were written twice or deleted must not displace the history.
+            sizes, _ = await replica_sizes(self._node, [policy], Measure.NEEDED)
+            excess = excess_of(policy, sizes, self.agreed_now_ns())
         self._oversized.pop((database, policy.name), None)
         if warning := size_warning(database, policy, excess):
             self._oversized[database, policy.name] = warning

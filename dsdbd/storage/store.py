@@ -653,6 +653,10 @@ class Store:
         self._flusher.measure()
         self._trim_log()
 
+    def needed_bytes(self, shard: Shard) -> int:
+        """Return the size that a shard needs at least; see ``Compactor.needed_bytes``. Raises OSError."""
+        return self._compactor.needed_bytes(shard)
+
     def _after_flushes(self, shards: int) -> None:
         """Remove WAL files and tombstones that are no longer needed. Called after each flusher round."""
         if time.monotonic() - self._memory_returned_s > _RETURN_MEMORY_S:

@@ -353,6 +353,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "usage.sketches._TAG_HASHES",
     ),
     "paces background work": (
+        "background.compactor._NEGLIGIBLE_OVERLAP_DIVISOR",
         "wal.allowances._LIMIT_DIVISOR",
         "wal.allowances._MIN_BYTES",
         "background.compactor._EXISTING_SHARDS_PER_ROUND",

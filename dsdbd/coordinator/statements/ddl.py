@@ -21,6 +21,7 @@ from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.meta.state.lookups import find_policy
 from dsdbd.meta.state.size_limits import excess_of
 from dsdbd.model.measurement_list import MeasurementList
+from dsdbd.replication.transfer.messages import Measure
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -86,7 +87,7 @@ async def _warn_of_size(statement: ast.AlterRetentionPolicy, context: StatementC
     """Warn if a new size limit cannot be met. The health check repeats this for clients that hide warnings."""
     policy = find_policy(context.node.metadata.state, statement.database, statement.name)
     if policy is not None and policy.size_limit is not None:
-        sizes, _ = await replica_sizes(context.node, [policy], flushes=True)
+        sizes, _ = await replica_sizes(context.node, [policy], Measure.FLUSHED)
         if warning := size_warning(statement.database, policy, excess_of(policy, sizes, context.now_ns)):
             context.cancelled.options.warning = warning
 

@@ -9,6 +9,7 @@ from dsdbd.coordinator.statements.ddl import policy_after
 from dsdbd.coordinator.usage.policy_size import replica_sizes, size_warning
 from dsdbd.errors import Unavailable
 from dsdbd.meta.state.size_limits import excess_of
+from dsdbd.replication.transfer.messages import Measure
 from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 async def explain_size(statement: ast.ExplainSize, context: StatementContext) -> list[SeriesRows]:
     """Return a table of the shard groups and a table of totals. Raises the errors of the explained statement."""
     policy = await policy_after(statement.statement, context)
-    sizes, silent = await replica_sizes(context.node, [policy], flushes=True)
+    sizes, silent = await replica_sizes(context.node, [policy], Measure.FLUSHED)
     if silent and any(shard.id not in sizes for group in policy.shard_groups for shard in group.shards):
         raise Unavailable(f"the size of some shards is unknown, because {', '.join(silent)} did not respond; retry")
     excess, limit = excess_of(policy, sizes, context.now_ns), policy.size_limit

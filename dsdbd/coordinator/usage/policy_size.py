@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.errors import DSDBError
 from dsdbd.replication.transfer.file_client import sizes_at
+from dsdbd.replication.transfer.messages import Measure
 from dsdbd.system.disk.free_space import size_text
 from dsdbd.text.sizes import size_literal
 
@@ -22,12 +23,11 @@ _TOLERATED_FACTOR = 1.1
 
 
 async def replica_sizes(
-    node: LocalNode, policies: Iterable[RetentionPolicy], *, flushes: bool
+    node: LocalNode, policies: Iterable[RetentionPolicy], measure: Measure
 ) -> tuple[dict[int, int], list[str]]:
     """Return the size of each shard's largest reachable replica, and the addresses of the owners that did not respond.
 
-    A size consists of the shard's segments. The WAL is no measure of unflushed rows, which can shrink sixtyfold, so a
-    caller that needs them counted passes ``flushes``.
+    Unflushed rows do not count, because their size in the WAL can be sixty times that of their segments.
     """
     owned: dict[int, list[int]] = {}
     for shard in (shard for policy in policies for group in policy.shard_groups for shard in group.shards):
@@ -38,7 +38,7 @@ async def replica_sizes(
 
     async def ask(address: str, shard_ids: list[int]) -> None:
         try:
-            response = await sizes_at(node.peers, address, shard_ids, only_segments=True, flushes=flushes)
+            response = await sizes_at(node.peers, address, shard_ids, measure)
         except DSDBError:
             silent.append(address)
         else:

@@ -70,9 +70,7 @@ class TransferHandlers:
         """Return the sizes of the requested shards and of the queued hints, and this node's transfer rate limit."""
         try:
             request = decode_request(body, SizesRequest)
-            if request.flushes:
-                await self._files.flush(frozenset(request.shard_ids))
-            sizes = await self._files.sizes(frozenset(request.shard_ids), only_segments=request.only_segments)
+            sizes = await self._files.sizes(frozenset(request.shard_ids), request.measure)
         except OSError as error:
             raise ShardUnavailable(f"cannot read the shard sizes: {error.strerror}") from error
         rate = self._config.transfer.max_throughput_bytes

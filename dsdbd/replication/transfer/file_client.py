@@ -16,7 +16,15 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import CorruptData, DSDBError
-from dsdbd.replication.transfer.messages import FileEntry, Listing, ListRequest, SizesRequest, SizesResponse, new_digest
+from dsdbd.replication.transfer.messages import (
+    FileEntry,
+    Listing,
+    ListRequest,
+    Measure,
+    SizesRequest,
+    SizesResponse,
+    new_digest,
+)
 from dsdbd.storage.segment.file_digest import DIGEST_BYTES, FILE_CHUNK_BYTES
 
 if TYPE_CHECKING:
@@ -110,18 +118,13 @@ async def fetch(
 
 
 async def sizes_at(
-    peers: PeerClient,
-    address: str,
-    shard_ids: Iterable[int] = (),
-    *,
-    only_segments: bool = False,
-    flushes: bool = False,
+    peers: PeerClient, address: str, shard_ids: Iterable[int] = (), measure: Measure = Measure.EVERYTHING
 ) -> SizesResponse:
     """Return the sizes of the given shards on a node, or of all its shards if ``shard_ids`` is empty.
 
     Raises PeerUnreachable or the node's error.
     """
-    body = encode(SizesRequest(tuple(shard_ids), only_segments, flushes))
+    body = encode(SizesRequest(tuple(shard_ids), measure))
     raw = await peers.call(address, "POST", "/internal/sizes", body, timeout_s=_SIZES_TIMEOUT_S)
     return decode_response(raw, SizesResponse, address)
 

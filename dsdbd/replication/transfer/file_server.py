@@ -20,11 +20,12 @@ from dsdbd import limits
 from dsdbd.cluster.load.background_threads import low_priority_executor
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import NotFound, Overloaded, RequestError, ShardUnavailable
-from dsdbd.replication.transfer.messages import FileEntry, Listing, new_digest, wire_sums
+from dsdbd.replication.transfer.messages import FileEntry, Listing, Measure, new_digest, wire_sums
 from dsdbd.storage import ShardKey
 from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from dsdbd.storage.shard.discards import Discard, stored_discards
+from dsdbd.storage.unreachable import Unreachable
 
 if TYPE_CHECKING:
     import io
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.storage import Store
+    from dsdbd.storage.shard.shard import Shard
 
 log = structlog.get_logger("transfer")
 _READERS = 2
@@ -143,25 +145,23 @@ class FileServer:
             found.timer.cancel()
         await asyncio.to_thread(found.held.close)
 
-    async def flush(self, shard_ids: Collection[int]) -> None:
-        """Flush the given local shards, as far as the disk allows."""
-        store = self._storage.require()
-        for shard in store.unflushed_shards():
-            if shard.shard_id in shard_ids:
-                with contextlib.suppress(OSError):  # A full disk is the usual reason for setting a size limit.
-                    await asyncio.to_thread(store.flush, shard.shard_id)
-
-    async def sizes(self, shard_ids: Collection[int], *, only_segments: bool = False) -> dict[int, int]:
+    async def sizes(self, shard_ids: Collection[int], measure: Measure = Measure.EVERYTHING) -> dict[int, int]:
         """Return the size in bytes of the given local shards, or of all if ``shard_ids`` is empty. Raises OSError."""
         store = self._storage.require()
         wanted = [shard for shard in store.shards() if not shard_ids or shard.shard_id in shard_ids]
-        if only_segments:
-            return await asyncio.to_thread(
-                lambda: {one.shard_id: one.sizes(count_series=False).file_bytes for one in wanted}
-            )
-        return await asyncio.to_thread(
-            lambda: {one.shard_id: tree_bytes(one.directory) + one.head_bytes for one in wanted}
-        )
+
+        def size_of(shard: Shard) -> int:
+            if measure is Measure.EVERYTHING:
+                return tree_bytes(shard.directory) + shard.head_bytes
+            if measure is Measure.NEEDED:
+                with contextlib.suppress(Unreachable):  # A shard on a missing disk has the size 0.
+                    return store.needed_bytes(shard)
+            if measure is Measure.FLUSHED and shard.head_bytes:
+                with contextlib.suppress(OSError):  # A full disk is a usual reason for setting a size limit.
+                    store.flush(shard.shard_id)
+            return shard.sizes(count_series=False).file_bytes
+
+        return await asyncio.to_thread(lambda: {one.shard_id: size_of(one) for one in wanted})
 
     def _stop_lease(self, found: _OpenListing) -> None:
         found.readers += 1

@@ -6,6 +6,8 @@ resumed transfer is also verified in full.
 
 from __future__ import annotations
 
+import enum
+
 import msgspec
 import numpy as np
 
@@ -68,14 +70,24 @@ class Listing(msgspec.Struct, frozen=True, array_like=True):
     """The summary of the overwritten and deleted values that the files no longer have."""
 
 
+class Measure(enum.IntEnum):
+    """What the size of a shard consists of."""
+
+    EVERYTHING = 0
+    """Its whole directory and its unflushed rows."""
+    SEGMENTS = 1
+    FLUSHED = 2
+    """Its segments after a flush."""
+    NEEDED = 3
+    """Its segments without the rows that may be overwritten or deleted, which the owner then removes."""
+
+
 class SizesRequest(msgspec.Struct, frozen=True, array_like=True):
     """The body of ``POST /internal/sizes``: the shards to measure, or an empty tuple for all of the node's shards."""
 
     shard_ids: tuple[int, ...] = ()
-    only_segments: bool = False
-    """Whether to count only live segments, and neither unflushed rows nor temporary files. Needs feature level 11."""
-    flushes: bool = False
-    """Whether to flush the shards first. Needs feature level 11."""
+    measure: Measure = Measure.EVERYTHING
+    """Any other value needs feature level 11."""
 
 
 class SizesResponse(msgspec.Struct, frozen=True, array_like=True):

@@ -15,7 +15,7 @@ from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, has_disk
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
-from dsdbd.storage.shard.upkeep import full_compaction_due_s, note_full_compaction
+from dsdbd.storage.shard.upkeep import full_compaction_due_s, note_full_compaction, overlapping_bytes
 from dsdbd.storage.unreachable import Unreachable
 
 _ROW_GROUP_COPIES_PER_INPUT = 4
@@ -36,6 +36,7 @@ The maximum exceeds the usual scrape intervals, because a separation writes one 
 _QUIET_AFTER_STARTUP_S = 10.0
 """The time after startup in which running agents are expected to resend their writes."""
 _SHUTDOWN_SEPARATION_S = 2.0
+_NEGLIGIBLE_OVERLAP_DIVISOR = 100
 
 
 def separate_before_shutdown(shards: Iterable[Shard], deadline_s: float) -> None:
@@ -85,6 +86,8 @@ class Compactor:
         self._settings = settings
         self._is_short = is_short
         self._due: dict[int, Shard] = {}
+        self._settled: dict[int, bytes | None] = {}
+        """The fingerprint of the files that ``_settle`` has left in a shard, or None if the shard is waiting for it."""
         self._work = threading.Condition()
         self._closing = threading.Event()
         self._last_s = 0.0
@@ -109,11 +112,28 @@ class Compactor:
             self._due[shard.shard_id] = shard
             self._work.notify_all()
 
+    def needed_bytes(self, shard: Shard) -> int:
+        """Return the size of a shard's files, without the rows that may be overwritten or deleted. Raises OSError.
+
+        Such a shard is compacted, so that a later call returns its true size.
+        """
+        manifest = shard.manifest.current()
+        size_bytes = int(manifest.file_sizes.sum())
+        if self._settled.get(shard.shard_id) == manifest.fingerprint:
+            return size_bytes
+        doubtful_bytes = size_bytes if shard.has_rows_to_purge(time.time_ns()) else overlapping_bytes(manifest)
+        if doubtful_bytes <= size_bytes // _NEGLIGIBLE_OVERLAP_DIVISOR:
+            return size_bytes
+        self._settled[shard.shard_id] = None
+        self.wake(shard)
+        return size_bytes - doubtful_bytes
+
     def remove(self, shard_id: int) -> None:
         """Discard the pending compaction and the recorded error of a removed shard."""
         with self._work:
             self._due.pop(shard_id, None)
             self._quiet_s.pop(shard_id, None)
+            self._settled.pop(shard_id, None)
             self.failures.pop(shard_id, None)
 
     def _next(self, timeout_s: float) -> Shard | None:
@@ -136,8 +156,18 @@ class Compactor:
     def _merge_next(self, timeout_s: float) -> None:
         shard = self._next(timeout_s)
         if shard is not None:
-            self._run(shard, shard.merge)
+            is_waiting = self._settled.get(shard.shard_id, b"") is None
+            self._run(shard, partial(self._settle, shard) if is_waiting else shard.merge)
             self._quiet_checks_s.setdefault(shard.shard_id, 0.0)
+
+    def _settle(self, shard: Shard, throttle: Throttle) -> int:
+        """Remove as many overwritten and deleted rows as a compaction can."""
+        merges = shard.merge(throttle, full=True) + self._purge(shard, throttle, at_once=True)
+        if merges:
+            self.wake(shard)  # A flush may have added a file in the meantime.
+        elif not shard.dropped:
+            self._settled[shard.shard_id] = shard.manifest.current().fingerprint
+        return merges
 
     def _check_quiet_shards(self) -> None:
         now_s = time.monotonic()
@@ -205,8 +235,8 @@ class Compactor:
             note_full_compaction(shard.manifest, manifest)
         return merges
 
-    def _purge(self, shard: Shard, throttle: Throttle) -> int:
-        horizon = time.time_ns() - (0 if self._is_short() else PURGE_AFTER_NS)
+    def _purge(self, shard: Shard, throttle: Throttle, *, at_once: bool = False) -> int:
+        horizon = time.time_ns() - (0 if at_once or self._is_short() else PURGE_AFTER_NS)
         if not shard.has_rows_to_purge(horizon):
             return 0
         purged = shard.purge(horizon, throttle)

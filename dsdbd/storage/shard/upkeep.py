@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+import numpy as np
+
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.manifest.contents import Manifest, Part, shard_fingerprint
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
@@ -38,6 +40,21 @@ def _may_shrink(manifest: Manifest, settings: StoreSettings) -> bool:
     if len(parts.name) > len(manifest.names):
         return True
     return len(set(parts.file[parts.rows <= settings.shared_values].tolist())) > 1
+
+
+def overlapping_bytes(manifest: Manifest) -> int:
+    """Estimate the bytes that may repeat other rows, from the time ranges of each measurement's files."""
+    parts = manifest.parts
+    file_rows = np.bincount(parts.file, parts.rows, len(manifest.file_sizes)).clip(1)
+    part_bytes = (manifest.file_sizes / file_rows)[parts.file] * parts.rows
+    order = np.lexsort((parts.min_ns, parts.name))
+    columns = (one[order].tolist() for one in (parts.name, parts.min_ns, parts.max_ns, part_bytes))
+    found, ends_ns = 0.0, dict[int, int]()
+    for name, min_ns, max_ns, size_bytes in zip(*columns, strict=True):
+        end_ns = ends_ns.get(name, min_ns - 1)
+        found += size_bytes * max(min(end_ns, max_ns) - min_ns + 1, 0) / (max_ns - min_ns + 1)
+        ends_ns[name] = max(end_ns, max_ns)
+    return int(found)
 
 
 def stored_rows(measurement: str, parts: Sequence[Part]) -> list[FileRows]:

@@ -1,5 +1,6 @@
 """MAX SIZE deletes the oldest shard groups, and only those that it must."""
 
+import itertools
 import random
 import time
 
@@ -18,11 +19,14 @@ def start(cluster, count=1, clauses=""):
     return nodes
 
 
-def fill(cluster, node, hours_ago, megabytes=0.3):
+def fill(cluster, node, hours_ago, megabytes=0.3, source=""):
     """Write incompressible strings into one shard group."""
     start_ns = (time.time_ns() // HOUR_NS - hours_ago) * HOUR_NS
-    noise = random.Random(hours_ago)
-    lines = [f'm,s={at % 8} v="{noise.randbytes(10_000).hex()}" {start_ns + at}' for at in range(int(megabytes * 100))]
+    noise = random.Random(f"{hours_ago}{source}")
+    lines = [
+        f'm,s={source}{at % 8} v="{noise.randbytes(10_000).hex()}" {start_ns + at}'
+        for at in range(int(megabytes * 100))
+    ]
     response = node.write("\n".join(lines), db="d")
     cluster.advance(3)
     return response
@@ -105,6 +109,45 @@ def test_unflushed_rows_count_with_the_size_that_they_will_have(cluster, count):
     node.rows(f"{POLICY} MAX SIZE 1MB")
     cluster.advance(5)
     assert ages(node) == [3, 2, 1, 0]
+
+
+def test_points_that_are_written_again_do_not_displace_the_history(cluster):
+    (node,) = start(cluster, clauses="MAX SIZE 1500kB")
+    for age in (3, 2, 1, 0) * 3:
+        fill(cluster, node, age)
+    cluster.advance(62)
+    assert ages(node) == [3, 2, 1, 0]
+    assert sum(path.stat().st_size for path in node.root.glob("data/d/**/*.parquet")) < 1.5e6
+
+
+def test_deleted_points_do_not_displace_the_history(cluster):
+    (node,) = start(cluster, clauses="MAX SIZE 1500kB")
+    for age in (5, 4, 3, 2):
+        fill(cluster, node, age)
+    node.rows("DELETE FROM m WHERE s =~ /[1-7]/", db="d")
+    for age in (1, 0):
+        fill(cluster, node, age)
+    cluster.advance(62)
+    assert ages(node) == [5, 4, 3, 2, 1, 0]
+
+
+def test_files_that_overlap_without_repeating_rows_count_fully(cluster):
+    (node,) = start(cluster, clauses="MAX SIZE 1MB")
+    for age, source in itertools.product((2, 1, 0), "ab"):
+        fill(cluster, node, age, 0.2, source)
+    cluster.advance(62)
+    assert ages(node) == [1, 0]
+
+
+def test_a_replica_that_catches_up_does_not_displace_the_history(cluster):
+    first, _, third = start(cluster, 3, "REPLICATION 3 MAX SIZE 1500kB")
+    third.stop()
+    wait_until(lambda: first.status()["leader"], "there is a leader")
+    for age in (3, 2, 1, 0):
+        fill(cluster, first, age)
+    third.start()
+    cluster.advance(30)
+    assert ages(third) == [3, 2, 1, 0]
 
 
 def test_future_points_do_not_displace_the_history(cluster):
