@@ -21,14 +21,16 @@ from dsdbd.meta import commands, show_tables
 from dsdbd.meta.refusals import NO_DATABASE_CODE
 from dsdbd.meta.results import Undropped
 from dsdbd.meta.state import DroppedKind, lookups
+from dsdbd.meta.state.size_limits import size_limits
 from dsdbd.model.field_type import FieldType, key_for
 from dsdbd.model.summary_fields import field_of_state
 from dsdbd.replication.transfer import file_client
 from dsdbd.text.counts import quantity
+from dsdbd.text.sizes import size_literal
 from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.statements.context import StatementContext
@@ -119,6 +121,7 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     if entry.kind is DroppedKind.RAW_POINTS and not statement.target:
         await _require_intact(entry, context)
     beside = "" if statement.target else f"{_restored_name(entry)}_since_{entry.id}"
+    earlier = node.metadata.state
     try:
         result = await node.metadata.propose(commands.Undrop(entry.id, statement.target or "", beside))
     except MetaRejected as error:
@@ -139,9 +142,22 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     if entry.kind is DroppedKind.RAW_POINTS and not statement.target:
         await propagate_metadata(node, context.services.detector)
         notes.append(f"downsampling is now off for {lookups.dropped_name(entry)}, so that the raw points are kept")
+    notes += _size_notes(earlier, node.metadata.state, back)
     if back.beside:
         notes.append(await _copy_back(entry, back, context))
     return [table_rows("", ("note",), [(text,) for text in notes])] if notes else []
+
+
+def _size_notes(before: MetaState, after: MetaState, back: Undropped) -> Iterator[str]:
+    """Name the size limits that may delete the restored points, or that UNDROP has removed."""
+    for name in back.policies:
+        if limit_bytes := size_limits(after).get((back.database, name)):
+            yield (
+                f"{back.database}.{name} has MAX SIZE {size_literal(limit_bytes)}; if it now exceeds that, its oldest "
+                "shard groups move to SHOW DROPPED"
+            )
+        elif (back.database, name) in size_limits(before):
+            yield f"MAX SIZE is now off for {back.database}.{name}, so that the restored points are kept"
 
 
 async def _require_intact(entry: DroppedObject, context: StatementContext) -> None:

@@ -58,7 +58,18 @@ def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
             state, restored = _restore_policy(state, database, policy, command)
         else:
             state, restored = _restore_groups(state, database, policy, entry.position, command)
+    state = _with_renewed_limits(state, restored, context.now_ns)
     return with_moves(before, state, entry, context.now_ns), replace(restored, lost=lost)
+
+
+def _with_renewed_limits(state: MetaState, restored: Undropped, now_ns: int) -> MetaState:
+    """Treat the size limits of the restored policies as new, so that whatever they now delete can be restored too."""
+    for name in restored.policies:
+        database = state.databases[restored.database]
+        if (policy := database.policies.get(name)) is not None and policy.size_limit is not None:
+            limit = replace(policy.size_limit, set_ns=now_ns, last_group_id=state.max_shard_group_id, previous_bytes=0)
+            state = with_database(state, with_policy(database, replace(policy, size_limit=limit)))
+    return state
 
 
 def _with_owners(content: Database, state: MetaState) -> tuple[Database, tuple[int, ...]]:

@@ -77,9 +77,25 @@ def test_explain_predicts_a_new_limit_and_undrop_reverts_it(cluster):
     cluster.advance(5)
     assert (ages(first), limit(first)) == ([2, 1, 0], "1100kB")
     ((dropped_id, *_),) = first.rows("SHOW DROPPED")
-    first.rows(f"UNDROP {dropped_id}")
+    assert "MAX SIZE is now off" in first.rows(f"UNDROP {dropped_id}")[0][0]
     cluster.advance(5)
     assert (ages(first), limit(first)) == ([5, 4, 3, 2, 1, 0], "")
+
+
+def test_what_restored_points_displace_can_be_restored_too(cluster):
+    (node,) = start(cluster, clauses="MAX SIZE 1MB")
+    for age in (3, 2):
+        fill(cluster, node, age)
+    shard_id = node.rows("SHOW SHARDS")[-1][0]
+    node.rows(f"DROP SHARD {shard_id}")
+    for age in (1, 0):
+        fill(cluster, node, age)
+    assert "has MAX SIZE 1MB" in node.rows(f"UNDROP SHARD {shard_id}")[0][0]
+    cluster.advance(5)
+    assert ages(node) == [2, 1, 0]
+    node.rows("UNDROP RETENTION POLICY autogen ON d")
+    cluster.advance(5)
+    assert (ages(node), limit(node)) == ([3, 2, 1, 0], "")
 
 
 @pytest.mark.parametrize("age", [0, 30], ids=["current", "newest"])
