@@ -131,8 +131,8 @@ def _overridden(config: Config) -> Iterator[_Unused]:
     reason = f"{source} provides the cluster secret"
     yield _Unused(bool(config.secret_source), TOP, "invitation", reason)
     reason = (
-        f"above {MAX_WAL_FSYNC_DELAY_S * 1000:.0f}ms, writes would time out, so that delay is used; for fewer syncs, "
-        "set [data] wal-sync-interval"
+        f"the part above {MAX_WAL_FSYNC_DELAY_S * 1000:.0f}ms is ignored, because writes would time out; for fewer "
+        "syncs, set [data] wal-sync-interval"
     )
     yield _Unused(config.data.wal_fsync_delay_s > MAX_WAL_FSYNC_DELAY_S, "data", "wal-fsync-delay", reason)
     reason = "[backup] quick-interval is longer, and sets the time between backups"
