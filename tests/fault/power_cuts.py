@@ -57,6 +57,15 @@ def load(node: Daemon, history: History, rng: random.Random, cut: threading.Even
             time.sleep(rng.choice((0, 0.002, 0.02)))
 
 
+def mount(image: Path, place: Path) -> None:
+    """Mount through a new loop device, because another mount namespace may still hold the one that was shut down."""
+    device = subprocess.check_output(["losetup", "--find", "--show", image], text=True).strip()
+    try:
+        subprocess.run(["mount", device, place], check=True)
+    finally:
+        subprocess.run(["losetup", "--detach", device], check=True)  # takes effect after the unmount
+
+
 def cut_power(node: Daemon, image: Path, cut: threading.Event) -> float:
     """Return the time of the cut, after which the device has been mounted again."""
     descriptor = os.open(node.root.parent, os.O_RDONLY)
@@ -66,7 +75,7 @@ def cut_power(node: Daemon, image: Path, cut: threading.Event) -> float:
     os.close(descriptor)
     node.kill()
     subprocess.run(["umount", node.root.parent], check=True)
-    subprocess.run(["mount", "-o", "loop", image, node.root.parent], check=True)
+    mount(image, node.root.parent)
     return cut_s
 
 
@@ -92,7 +101,7 @@ def campaign(work: Path, cuts: int, seed: int) -> Counter[str]:
     node = Daemon(work / "disk/node", environ=environ, monitored=True)
     node.root.parent.mkdir()
     subprocess.run(["mkfs.ext4", "-q", image, "1G"], check=True, stdout=subprocess.DEVNULL)
-    subprocess.run(["mount", "-o", "loop", image, node.root.parent], check=True)
+    mount(image, node.root.parent)
     safe_before_s = float("inf")
     try:
         for number in range(cuts):

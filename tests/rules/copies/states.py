@@ -25,6 +25,17 @@ def ordinary_points(source):
     source.write(point("door", {}, source.old_ns, large=2**62 + 1, small=5e-324))
 
 
+def size_limit(source):
+    """MAX SIZE has deleted the oldest shard group, and rejects its time range."""
+    source.execute("ALTER RETENTION POLICY autogen ON db MAX SIZE 2MB")
+    start_ns = source.old_ns - 2 * WEEK
+    lines = (f'cpu,host=h1 noise="{source.choose.randbytes(10_000).hex()}" {start_ns + at}' for at in range(250))
+    assert source.first.write("\n".join(lines), db="db").status == 204
+    source.flush()
+    wait_until(lambda: all(group.start_ns > start_ns for group in source.groups()), "the group is deleted")
+    source.cluster.barrier()
+
+
 def mixed_types(source):
     """A shard group has two types of a field, as after concurrent writes. Some series and points have both."""
     header = f"# MIXED-TYPES: {json.dumps({'cpu': {'value': TYPES}})}\n"
@@ -208,6 +219,7 @@ STATES = {
     function.__name__: function
     for function in (
         ordinary_points,
+        size_limit,
         mixed_types,
         native_histograms,
         database_options,

@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.usefixtures("eager_summaries"), pytest.mark.filterwarn
 TABLE = """
                           lines csv parquet url dirs into backfill read shards real spark at backup duckdb undrop merge
 ordinary_points               =  =     =     =   =    =      =      =     =     =     =   =    =      =      =      =
+size_limit                    =  =     =     =   =    =      =      =     =     =     =   =    =      =      =      =
 mixed_types                   =  =     =     =   =    =      =      =     =     =     =   =    =      !      =      =
 native_histograms             =  =     =     =   =    =      =      =     =     =     =   =    =      !      =      =
 database_options              =  =     =     =   =    =      =      =     =     =     =   =    =      =      =      =
