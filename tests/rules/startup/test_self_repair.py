@@ -29,7 +29,7 @@ def databases(node):
     return [name for (name,) in node.rows("SHOW DATABASES", **LOGIN)]
 
 
-@pytest.mark.parametrize("damage", DAMAGES)
+@pytest.mark.parametrize("damage", [pytest.param(one, marks=[pytest.mark.slow] * (one != "cut")) for one in DAMAGES])
 def test_any_damaged_file_is_survived(cluster, damage):
     node = start(cluster)
     take_snapshot(cluster, node)
@@ -76,6 +76,24 @@ def test_the_node_stops_rather_than_forget_if_both_journals_are_damaged(cluster,
     for path, damage in zip((node.root / JOURNAL, node.root / f"{JOURNAL}.copy"), damages, strict=True):
         path.write_bytes(DAMAGES[damage](path.read_bytes()) + b"?" * (damage == "cut"))  # never between two records
     refused(node, 11, "raft.journal")
+
+
+def test_a_copy_that_was_being_extended_still_repairs_the_journal(cluster):
+    node = start(cluster)
+    copy = node.root / f"{JOURNAL}.copy"
+    before, headers = copy.read_bytes(), []
+    node.on_sync = lambda _: headers.append(copy.read_bytes()[:20]) if copy.stat().st_size > len(before) else None
+    node.rows("CREATE DATABASE later", **LOGIN)
+    node.kill()
+    node.on_sync = lambda _: None
+    after = copy.read_bytes()
+    shutil.copytree(node.root, saved := node.root.with_name("saved"))
+    for records, expected in ((after, ["d", "later"]), (after[: len(before) + 5], ["d"])):
+        shutil.copytree(saved, node.root, dirs_exist_ok=True)
+        copy.write_bytes(headers[0] + records[20:])
+        (node.root / JOURNAL).write_bytes(b"")
+        assert databases(node.start()) == expected
+        node.kill()
 
 
 def test_the_first_start_can_be_interrupted(cluster):

@@ -5,7 +5,8 @@
     journal copy = "DSDBCOPY" | u64 journal size | u32 CRC-32 of the preceding bytes | journal        (little endian)
 
 A copy is synced after its original and before anything is acknowledged, so it is complete or absent, but never
-outdated. A truncated journal still looks valid; only the size in the copy's header reveals the loss.
+outdated. A truncated journal still looks valid; only the size in the copy's header reveals the loss. That size
+can lag behind the copy's last records.
 """
 
 from __future__ import annotations
@@ -73,10 +74,11 @@ class JournalCopy:
         with self._path.open("r+b") as file:
             file.seek(_HEADER.size + start)
             file.write(data)
-            file.seek(0)
-            file.write(_header(start + len(data)))
             file.flush()
             os.fdatasync(file.fileno())
+            # The size follows its records, so that a power failure never makes an intact copy look truncated.
+            file.seek(0)
+            file.write(_header(start + len(data)))
 
     def _discard(self) -> None:
         self._copied = None
@@ -90,9 +92,9 @@ def restore_journal(path: Path) -> bool:
     """
     copy = second_copy.read(second_copy.path_of(path))
     size_bytes = _HEADER.unpack_from(copy)[1] if len(copy) >= _HEADER.size else 0
-    data, stored = copy[_HEADER.size : _HEADER.size + size_bytes], second_copy.read(path)
+    data, stored = copy[_HEADER.size :], second_copy.read(path)
     has_header = copy.startswith(_header(size_bytes))
-    original, copied = _replay(stored), _replay(data) if has_header else None
+    original, copied = _replay(stored), (_replay(data) or _replay(data[:size_bytes])) if has_header else None
     if copied is None or copied.valid_bytes < size_bytes:
         # Without the size in its copy, a torn end of the journal cannot be told from the loss of synced records.
         is_same_file = has_header and original is not None and data.startswith(records.file_header(original.salt))
@@ -101,7 +103,7 @@ def restore_journal(path: Path) -> bool:
         return False
     if original is not None and _position(original) >= _position(copied):
         return False
-    second_copy.replace_damaged(path, data)
+    second_copy.replace_damaged(path, data[: copied.valid_bytes])
     return True
 
 
