@@ -125,7 +125,9 @@ def campaign(work: Path, cuts: int, seed: int) -> Counter[str]:
             counts["cuts with wal-sync-interval" if interval_s else "cuts with the default"] += 1
             if rng.random() < 0.5:
                 path = node.root / rng.choice([name for name in NODE_FILES if (node.root / name).exists()])
-                path.write_bytes(rng.choice(list(DAMAGES.values()))(path.read_bytes()))
+                damage = rng.choice(list(DAMAGES))
+                print(f"cut {number}: {path.name} is {damage}", flush=True)
+                path.write_bytes(DAMAGES[damage](path.read_bytes()))
                 os.sync()
                 counts["damaged files"] += 1
         counts["points lost within the interval"] += verify(node.start(), history, safe_before_s)

@@ -74,8 +74,16 @@ def test_the_node_stops_rather_than_forget_if_both_journals_are_damaged(cluster,
     node = start(cluster)
     node.kill()
     for path, damage in zip((node.root / JOURNAL, node.root / f"{JOURNAL}.copy"), damages, strict=True):
-        path.write_bytes(DAMAGES[damage](path.read_bytes()) + b"?" * (damage == "cut"))  # never between two records
+        path.write_bytes(DAMAGES[damage](path.read_bytes()) + b"?" * (damage != "empty"))  # never between records
     refused(node, 11, "raft.journal")
+
+
+def test_an_unsynced_end_of_the_journal_needs_no_copy(cluster):
+    node = start(cluster)
+    node.kill()
+    (node.root / JOURNAL).write_bytes((node.root / JOURNAL).read_bytes() + bytes(30))
+    (node.root / f"{JOURNAL}.copy").write_bytes(b"")
+    assert databases(node.start()) == ["d"]
 
 
 def test_a_copy_that_was_being_extended_still_repairs_the_journal(cluster):

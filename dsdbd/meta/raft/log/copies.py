@@ -96,9 +96,9 @@ def restore_journal(path: Path) -> bool:
     has_header = copy.startswith(_header(size_bytes))
     original, copied = _replay(stored), (_replay(data) or _replay(data[:size_bytes])) if has_header else None
     if copied is None or copied.valid_bytes < size_bytes:
-        # Without the size in its copy, a torn end of the journal cannot be told from the loss of synced records.
+        # Without the size in its copy, a partial record may be a synced one. Zeros remain of ordinary unsynced appends.
         is_same_file = has_header and original is not None and data.startswith(records.file_header(original.salt))
-        if original is not None and original.valid_bytes < (size_bytes if is_same_file else len(stored)):
+        if original is not None and original.valid_bytes < (size_bytes if is_same_file else len(stored.rstrip(b"\0"))):
             raise CorruptData(f"the Raft journal {path} has lost its end, and its second copy is damaged too")
         return False
     if original is not None and _position(original) >= _position(copied):
