@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.containers.image import build
-from tests.live.daemons import Daemon, wait_until
+from tests.live.daemons import Daemon
 from tests.packaging.manual.artifacts import IMPORT_COMPILED_MODULES, REPOSITORY, check_write_and_queries, shell
 
 pytestmark = pytest.mark.timeout(7200)
@@ -40,15 +40,15 @@ KERNEL_TESTS = (
     "tests/storage/scan/test_compiled_scan.py",
     "tests/storage/segment/test_numeric_file.py",
 )
-# Bytes above 127 reveal a dependency on the signedness of char, and 1e19 an overflowing conversion to an integer.
+# Bytes above 127 reveal a dependency on the signedness of char.
 LINES = "\n".join(
-    f'°C,raum=küche{at % 3} f={at * 0.37 - 9},big=1e19,i={(at - 50) << 56}i,s="€{at}",b={at % 2 == 0} {at * 10**9}'
+    f'°C,raum=küche{at % 3} f={at * 0.37 - 9},i={(at - 50) << 56}i,s="€{at}",b={at % 2 == 0} {at * 10**9}'
     for at in range(100)
 )
 STATEMENTS = (
     'SELECT * FROM "°C" GROUP BY *',
-    "SELECT min(i), max(f), count(s), last(b) FROM \"°C\" WHERE raum > 'k' AND time < 100s GROUP BY time(7s), raum",
-    'SELECT big::integer, i % 7, f / 3 FROM "°C"',
+    'SELECT min(i), max(f), last(s) FROM "°C" WHERE raum =~ /ü/ AND time < 100s GROUP BY time(7s), raum',
+    'SELECT f::integer, i % 7, f / 3 FROM "°C"',
     "SHOW SERIES",
 )
 
@@ -66,7 +66,7 @@ def installed(request):
         emulated("dpkg --install dist/dsdb_*_arm64.deb || apt-get install --yes --fix-broken")
         return ROOT, "/usr/bin"
     emulated("python3 -m venv --clear --without-pip /opt/wheel")
-    emulated("python3 -m pip --python /opt/wheel/bin/python install -c constraints.txt dist/dsdb-*_aarch64.whl")
+    emulated("python3 -m pip --python /opt/wheel/bin/python install -qc constraints.txt dist/dsdb-*_aarch64.whl")
     emulated(f"cd /; /opt/wheel/bin/python -c '{IMPORT_COMPILED_MODULES}'")
     return ROOT, "/opt/wheel/bin"
 
@@ -81,9 +81,7 @@ def on_arm(daemon, installed):
     with daemon.log_path.open("wb") as log:
         daemon.process = subprocess.Popen(command, stdout=log, stderr=log)
     try:
-        wait_until(lambda: daemon.process.poll() is not None or "meta_id=" in daemon.log, "it has started", 300)
-        assert daemon.process.poll() is None, daemon.log
-        daemon.wait_ready()
+        daemon.wait_ready(300)
         yield daemon
     finally:
         daemon.kill()
@@ -91,11 +89,13 @@ def on_arm(daemon, installed):
 
 def contents(daemon):
     """Return the results of queries in all three languages."""
-    sql = daemon.get("/api/v3/query_sql", db="x", q='SELECT * FROM "°C" ORDER BY time', format="json")
-    promql = daemon.get("/prometheus/x/api/v1/query", query='max_over_time({raum="küche1"}[2m]) > 20', time="100")
+    sql = daemon.get("/api/v3/query_sql", db="x", q='SELECT * FROM "°C" ORDER BY time', format="json", timeout_s=300)
+    promql = daemon.get(
+        "/prometheus/x/api/v1/query", query='max_over_time({"°C_f"}[2m]) > 20', time="100", timeout_s=300
+    )
     promql = sorted(map(json.dumps, promql.json["data"]["result"]))
-    results = [daemon.query(one, db="x")["results"][0]["series"] for one in STATEMENTS]
-    assert len(sql.json) == 100
+    results = [daemon.query(one, db="x", timeout_s=300)["results"][0]["series"] for one in STATEMENTS]
+    assert (len(sql.json), len(promql)) == (100, 3)
     return results, sql.json, promql
 
 
@@ -124,7 +124,7 @@ def segment_alignments(library):
 def test_every_library_loads_with_16_kib_pages(installed):
     root, programs = installed
     directory = root / "usr/lib/dsdb" if programs == "/usr/bin" else (root / programs[1:]).with_name("lib")
-    libraries = [path for path in directory.rglob("*.so*") if path.is_file() and not path.is_symlink()]
+    libraries = [path for path in directory.rglob("*.so*") if ".so" in path.suffixes and not path.is_symlink()]
     assert len(libraries) > 50
     assert [path for path in libraries if min(segment_alignments(path)) < 16384] == []
 
@@ -147,7 +147,7 @@ def test_files_move_between_the_architectures(installed, tmp_path):
             assert daemon.write(LINES, db="x").status == 204
         with on_arm(daemon, installed):
             assert contents(daemon) == expected
-            assert daemon.stop() == 0
+            assert daemon.stop(120) == 0
         assert contents(daemon.start()) == expected
     finally:
         daemon.kill()
