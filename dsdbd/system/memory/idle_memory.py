@@ -14,20 +14,30 @@ import pyarrow as pa
 from dsdbd.system.memory.usage import return_freed_memory
 from dsdbd.system.process.dormancy import Dormancy
 
-_CHECK_S, _REPEAT_S = 5.0, 600.0
+_CHECK_S, _REPEAT_S = 5.0, 60.0
+_MIN_GROWTH_BYTES = 4 << 20
 
 
 async def shrink_when_idle(idleness: Dormancy) -> None:
-    """Release unused memory when the node is idle, at most once in ten minutes; runs until cancelled."""
-    due_s = 0.0
+    """Release unused memory when the node is idle and has grown, as after a flush; runs until cancelled."""
+    due_s, shrunk_bytes = 0.0, 0
     while True:
         await idleness.pause(_CHECK_S)
-        if idleness.is_dormant and time.monotonic() >= due_s:
+        if idleness.is_dormant and time.monotonic() >= due_s and _resident_bytes() > shrunk_bytes + _MIN_GROWTH_BYTES:
             due_s = time.monotonic() + _REPEAT_S
             # While a library is being loaded, its future data segment briefly looks like a read-only mapping.
             earlier = await asyncio.to_thread(_library_ranges)
             await asyncio.sleep(_CHECK_S)
             await asyncio.to_thread(_shrink, earlier)
+            await asyncio.sleep(2 * _CHECK_S)  # The periodic work maps the pages that it needs again.
+            shrunk_bytes = _resident_bytes()
+
+
+def _resident_bytes() -> int:
+    try:
+        return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
+    except OSError:
+        return 0
 
 
 def _shrink(earlier: set[str]) -> None:
