@@ -10,6 +10,7 @@ import structlog
 from dsdbd.errors import DSDBError
 from dsdbd.services.monitor_database import MonitorDatabase
 from dsdbd.services.monitored_shards import MonitoredShards
+from dsdbd.storage import Durability
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -72,7 +73,10 @@ class Monitor:
             found = await self._metrics.gather(every_shard=False)
             has_history = self._node.config.monitor.store_database in self._node.metadata.state.databases
             closing = await self._shards.closing_rows(found, has_history)
-            await self._database.store([one for one in found if one.name not in _NO_HISTORY] + closing, time_ns)
+            # The next sample replaces a lost one, but the rows that close a series are written only once.
+            durability = Durability.SYNCED if closing else Durability.EXPENDABLE
+            rows = [one for one in found if one.name not in _NO_HISTORY] + closing
+            await self._database.store(rows, time_ns, durability)
             await self._shards.note_stored(found)
         except DSDBError as error:
             return error.message
