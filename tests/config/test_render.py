@@ -35,6 +35,8 @@ _WITHIN_RULES = {
     ("hinted-handoff", "retry-max-interval"): ["1m", "3h"],
     ("cluster", "zone"): ["", "a", "Halle 7 ü"],
     ("backup", "destination"): ["", "/ü b", "s3://home/a?region=here"],
+    ("backup", "time"): ["", "03:00", "23:59 Europe/Berlin"],
+    ("http", "frame-ancestors"): [[], ["self", "https://ha.example:8123"]],
     ("data", "max-memory"): [0, "512m"],
     ("data", "cache-snapshot-memory-size"): [1, "25m"],
     ("data", "cache-max-memory-size"): ["500m", "1g"],
