@@ -1,5 +1,6 @@
 """Build configuration for the compiled extensions. All other package metadata is in pyproject.toml."""
 
+import gc
 import os
 import runpy
 import tempfile
@@ -82,6 +83,7 @@ class ParallelBuild(build_ext):
             report(f"{NO_COMPILER}; DSDB will work, but writes and queries will use many times more CPU")
             return
         self._finished, self._counting = 0, threading.Lock()
+        gc.set_threshold(200_000, 5, 5)  # Cython's syntax trees survive the frequent collections of the default.
         with ThreadPoolExecutor(compiler_count()) as pool:
             builds = []
             for extension in sorted(self.extensions, key=_source_bytes, reverse=True):

@@ -7,6 +7,7 @@ The libraries are downloaded while the extensions compile. pip's output is shown
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 import venv
@@ -26,10 +27,12 @@ def say(message: str) -> None:
 def pip_install(python: Path, *arguments: str) -> bool:
     """Install packages and print the progress of their build. Return False after printing why pip failed."""
     command = [sys.executable, "-m", "pip", "--python", str(python), "--disable-pip-version-check", "install"]
-    command += ["--no-compile", "--constraint", "constraints.txt", *arguments]
+    command += ["--constraint", "constraints.txt", *arguments]
+    # Unlike --no-compile, the variable also applies to the build tools that pip installs.
+    environ = os.environ | {"PIP_COMPILE": "false"}
     output = []
     with subprocess.Popen(  # noqa: S603 - this interpreter's pip
-        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
+        command, env=environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
     ) as pip:
         for line in pip.stdout or ():
             output.append(line)
