@@ -43,7 +43,9 @@ class MonitorDatabase:
         """The series keys of the previously stored metrics, cached because most of them recur."""
         self._tags = {"hostname": socket.gethostname(), "nodeID": node.addresses.tcp}
 
-    async def store(self, metrics: Sequence[StatisticsRow], time_ns: int, durability: Durability) -> None:
+    async def store(
+        self, metrics: Sequence[StatisticsRow], time_ns: int, durability: Durability = Durability.EXPENDABLE
+    ) -> None:
         """Store this node's metrics, creating the database if it does not exist. Raises DSDBError."""
         await self._create_if_missing()
         points = await run_or_offload(len(metrics), self._points, metrics, time_ns)
