@@ -25,8 +25,18 @@ _SLEW_S = 0.02
 Without it, the timer could wake early and store the metrics of the same interval twice.
 """
 _NO_HISTORY = frozenset(
-    ("detector", "dropped", "goneCoordinators", "replication", "retention", "rowReads", "shardPrecreation", "sql")
-) | {"sizeRetention"}
+    (
+        "detector",
+        "dropped",
+        "goneCoordinators",
+        "replication",
+        "retention",
+        "rowReads",
+        "shardPrecreation",
+        "sizeRetention",
+        "sql",
+    )
+)
 """The statistics that appear in SHOW STATS but are not stored in ``_internal``."""
 
 

@@ -21,8 +21,8 @@ class Leftovers:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._failed_s: dict[Path, float] = {}
-        self._reasons: dict[Path, str] = {}
+        self._failures: dict[Path, tuple[float, str]] = {}
+        """The time of each directory's first failed deletion, and the reason of its last."""
         self._retry_s = 0.0
 
     def remove(self, directory: Path) -> None:
@@ -41,26 +41,27 @@ class Leftovers:
         reason = next((str(one) for one in errors if not isinstance(one, FileNotFoundError)), "")
         with self._lock:
             if reason:
-                self._failed_s.setdefault(doomed, time.monotonic())
-                self._reasons[doomed] = reason
+                since_s, _ = self._failures.get(doomed, (time.monotonic(), ""))
+                self._failures[doomed] = since_s, reason
             else:
-                self._failed_s.pop(doomed, None)
+                self._failures.pop(doomed, None)
         return not reason
 
     def retry(self) -> list[Path]:
         """Repeat the failed deletions every few seconds, and return the directories that are now gone."""
-        if not self._failed_s or time.monotonic() < self._retry_s:
+        if not self._failures or time.monotonic() < self._retry_s:
             return []
         self._retry_s = time.monotonic() + _RETRY_S
-        return [doomed for doomed in list(self._failed_s) if self.delete(doomed)]
+        return [doomed for doomed in list(self._failures) if self.delete(doomed)]
 
     def problems(self) -> list[str]:
         """Return a message about the directories that have resisted deletion for minutes."""
         with self._lock:
-            stuck = [one for one, since_s in self._failed_s.items() if time.monotonic() - since_s > _REPORT_AFTER_S]
-            self._reasons = {doomed: self._reasons[doomed] for doomed in self._failed_s}
-            return [
-                f"the files of a removed shard in {doomed} still use disk space: {self._reasons[doomed]}; close the "
-                "programs that read them, or correct their permissions"
-                for doomed in stuck[:1]
-            ]
+            for doomed, (since_s, reason) in self._failures.items():
+                if time.monotonic() - since_s > _REPORT_AFTER_S:
+                    message = (
+                        f"the files of a removed shard in {doomed} still use disk space: {reason}; close the "
+                        "programs that read them, or correct their permissions"
+                    )
+                    return [message]
+        return []
