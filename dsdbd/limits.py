@@ -225,6 +225,20 @@ One address gets at most half of the free slots, so a client that guesses passwo
 """
 MAX_PASSWORDS_WAITING = 10
 """Maximum pending password checks per user and address. More suggest password guessing and are rejected with 503."""
+MAX_TOKENS = 10_000
+"""Maximum number of API tokens. Every node keeps all of them in memory."""
+MAX_TOKEN_DESCRIPTION_CHARS = 1_000
+"""Maximum length of the description of an API token."""
+MIN_TOKEN_CHARS = 16
+"""Minimum length of a token value that an administrator chooses. Imported tokens may be shorter."""
+MAX_TOKEN_CHARS = 1_000
+"""Maximum length of a token value that an administrator chooses."""
+MAX_BCRYPT_COST = 14
+"""Maximum cost of an imported password hash. InfluxDB uses 10, and each step doubles the time of a login."""
+MAX_BUCKET_NAME_BYTES = 4_096
+"""Maximum length of the name of a bucket or an organization, and of each name in a DBRP mapping."""
+MAX_BUCKET_MAPPINGS = 100
+"""Maximum number of DBRP mappings of one bucket."""
 MAX_LOGIN_FORM_BYTES = 4 << 20
 """Maximum size of a form body that `/query` and `/sql` search for credentials.
 

@@ -39,7 +39,7 @@ _LOGIN_HINT = (
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """A user name and password, or an InfluxDB 2.x token. Without a name or a token, no credentials are sent."""
+    """A user name and password, or an InfluxDB 2.x token. A password without a name may be a token of DSDB."""
 
     username: str = ""
     password: str = ""
@@ -49,7 +49,7 @@ class Credentials:
         """Return the Authorization header, or an empty dict if there are no credentials."""
         if self.token:
             return {"Authorization": f"Token {self.token}"}
-        if not self.username:
+        if not (self.username or self.password):
             return {}
         token = base64.b64encode(f"{self.username}:{self.password}".encode(errors="surrogateescape")).decode()
         return {"Authorization": f"Basic {token}"}

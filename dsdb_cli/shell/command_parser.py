@@ -201,6 +201,11 @@ def _parse_insert(argument: str) -> Insert:
     return Insert(name, second[0], second[1].lstrip())
 
 
+def quote_string(text: str) -> str:
+    """Return a single-quoted InfluxQL string."""
+    return "'" + text.replace("\\", "\\\\").replace("'", "\\'").replace("\n", "\\n") + "'"
+
+
 def quote_identifier(name: str) -> str:
     """Return ``name`` as a double-quoted InfluxQL identifier."""
     return '"' + name.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'

@@ -258,7 +258,7 @@ class Session:
             return
         name, policy = command.database, command.retention_policy
         databases = self._names("SHOW DATABASES")
-        if databases is not None and name not in databases:
+        if databases is not None and name not in databases and not self._is_mapping(name):
             meant = command.normalized()
             if isinstance(meant, Use) and meant != command:
                 self._use(meant)
@@ -272,7 +272,12 @@ class Session:
         if policy is None:
             return
         policies = self._names(f"SHOW RETENTION POLICIES ON {quote_identifier(name)}")
-        if policies is not None and policy not in policies and policy != "default":
+        if (
+            policies is not None
+            and policy not in policies
+            and policy != "default"
+            and not self._is_mapping(name, policy)
+        ):
             self._fail(
                 f"ERR: RETENTION POLICY {policy} doesn't exist. "
                 f"Run SHOW RETENTION POLICIES ON {quote_identifier(name)} for a list of existing retention policies.",
@@ -280,6 +285,15 @@ class Session:
             return
         self.settings.retention_policy = policy
         self._print(f"Using retention policy {policy}")
+
+    def _is_mapping(self, *names: str) -> bool:
+        """Return True if a DBRP mapping has this database and, if it is given, this retention policy."""
+        wanted = ".".join((*names, "")[:2]).replace('"', "")
+        for row in self.client.query("SHOW BUCKETS").records():
+            for mapping in str(row.get("mappings", "")).replace('"', "").split(", "):
+                if mapping.removesuffix(" DEFAULT") == wanted or (len(names) == 1 and mapping.startswith(wanted)):
+                    return True
+        return False
 
     def _names(self, statement: str) -> list[str] | None:
         """Return the first column of a statement's result. If permission is denied, print a warning and return None."""

@@ -16,7 +16,7 @@ _LISTED_FIELDS = 10
 # Patterns are matched against the masked statement. A replacement receives the original text of the groups.
 _CORRECTIONS = (
     (r"^(?:(?:show|list)\s+tables?\b|(?:\\dt?|\.tables|ls)$)", "SHOW MEASUREMENTS"),
-    (r"^(?:show\s+(?:dbs|database|buckets|schemas)|list\s+databases|\\l)$", "SHOW DATABASES"),
+    (r"^(?:show\s+(?:dbs|database|schemas)|list\s+databases|\\l)$", "SHOW DATABASES"),
     (r"^(?:desc(?:ribe)?|\\d|show\s+columns\s+from)\s+(.+)", "SHOW FIELD KEYS FROM {0}; SHOW TAG KEYS FROM {0}"),
     (r"^show\s+(?:fields|columns)\b", "SHOW FIELD KEYS"),
     (r"^show\s+tags\b", "SHOW TAG KEYS"),

@@ -261,6 +261,7 @@ class Backup:
             shards,
             self._options.stale,
             msgspec.UNSET if history == History() else history,
+            contents.access,
         )
         self._report(f"backing up metastore to {self._directory.shown(self._number)}")
         self._directory.finish(self._number, manifest)

@@ -17,6 +17,7 @@ from dsdb_tools.backup.point_in_time import changed_options, covers, databases_a
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.cluster.load.batched import in_groups
+from dsdbd.coordinator.backup.access import NEEDS_UPGRADE
 from dsdbd.coordinator.backup.manifest import (
     Contents,
     DatabaseEntry,
@@ -31,6 +32,7 @@ from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepare
 from dsdbd.errors import CorruptData
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
+from dsdbd.meta.state.tokens import parts_of
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.text.counts import quantity
@@ -245,7 +247,10 @@ class Restore:
             if scope.database in ("", database.name)
         ]
         preparation = Preparation(databases, [] if scope.database else moment.earlier.users, self._options.new_database)
-        prepared = self._client.call("POST", "/cluster/restore", Prepared, body=msgspec.json.encode(preparation))
+        if (access := moment.earlier.access) and not self._options.new_database:
+            places = {(database.name, policy.name) for database in databases for policy in database.policies}
+            preparation = replace(preparation, access=access.within(places, with_tokens=not scope.database))
+        prepared = self._send_metadata(preparation)
         for item in prepared.made:
             self._report(f"created {item}")
         for sentence in prepared.kept:
@@ -264,12 +269,27 @@ class Restore:
         if self._options.new_database and any(database.continuous_queries for database in databases):
             self._report("continuous queries refer to databases by name, so they are not restored under a new name")
 
+    def _send_metadata(self, preparation: Preparation) -> Prepared:
+        try:
+            return self._client.call("POST", "/cluster/restore", Prepared, body=msgspec.json.encode(preparation))
+        except RequestRejected as error:
+            if not (preparation.access and has_cause(error.message, Cause.NO_TOKENS)):
+                raise
+        self._report(NEEDS_UPGRADE)
+        return self._send_metadata(replace(preparation, access=msgspec.UNSET))
+
     def _report_privileges(self, manifest: Manifest, database: str, prepared: Prepared) -> None:
         """Report the privileges that a recreated database lacks. They may have been revoked, so none is granted."""
         grants = [
             to_text(ast.Grant(ast.Privilege[held.name], database, user.name))
             for user in manifest.users
             if (held := user.privileges.get(database)) and f"user {user.name}" not in prepared.made
+        ]
+        grants += [
+            to_text(ast.GrantToken(ast.Access(ast.Privilege[held.name], *parts_of(scope)), token.name))
+            for token in (manifest.access.tokens if manifest.access else ())
+            for scope, held in token.privileges.items()
+            if parts_of(scope)[0] == database and f"token {token.name}" not in prepared.made
         ]
         if grants:
             self._report(f"privileges on {database} are not restored; to grant them again, run: {'; '.join(grants)}")

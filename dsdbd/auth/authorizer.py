@@ -1,25 +1,27 @@
-"""Authenticates clients, and checks their privileges as InfluxDB 1.x does."""
+"""Checks the privileges of users, as InfluxDB 1.x does, and those of API tokens."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.auth.credentials import LOGIN_HINT, BearerToken
-from dsdbd.auth.password_cache import PasswordCache
+from dsdbd.auth.authenticator import Authenticator
+from dsdbd.coordinator.statements.places import place_of, place_of_delete, readable_places
 from dsdbd.coordinator.statements.users import is_administrator, login_required
-from dsdbd.errors import Forbidden, Unauthenticated
+from dsdbd.errors import Forbidden
 from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
-from dsdbd.influxql.privileges import required_privileges
+from dsdbd.influxql.privileges import Extent, required_privileges
 from dsdbd.meta.state import Privilege, lookups
+from dsdbd.meta.state.tokens import token_of
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from dsdbd.auth.credentials import Credentials, UserPassword
+    from dsdbd.auth.credentials import Credentials
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.meta.state import MetaState, User
+    from dsdbd.influxql.privileges import RequiredPrivilege
+    from dsdbd.meta.state import MetaState
+    from dsdbd.meta.state.buckets import Place
 
-_NO_USER = "user not found"
 _PRIVILEGES = {
     ast.Privilege.READ: Privilege.READ,
     ast.Privilege.WRITE: Privilege.WRITE,
@@ -33,8 +35,7 @@ class Authorizer:
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
-        self._passwords = PasswordCache(lambda *result: node.siblings.tell("login", *result))
-        node.siblings.serve("login", self._passwords.record)
+        self.logins = Authenticator(node)
         self._has_admin = lookups.has_admin(node.metadata.state)
         node.metadata.on_change(self._update)
 
@@ -51,99 +52,75 @@ class Authorizer:
         """Whether an administrator exists. No client can log in until one has been created."""
         return self._has_admin
 
-    async def log_in(self, credentials: UserPassword, address: str) -> str:
-        """Verify a password sent from ``address``, and return the user name. Raises Unauthenticated or Unavailable."""
-        await self.account(credentials, address)
-        return credentials.name
-
-    async def account(self, credentials: UserPassword, address: str) -> User:
-        """Do what ``log_in`` does, and return the account that was verified. It may have been replaced since."""
-        return await self._node.metadata.decide(lambda: self._verify(credentials, address))
-
-    async def log_in_with_token(self, token: BearerToken) -> str:
-        """Return the user that a bearer token identifies. Raises Unauthenticated or Unavailable."""
-        if (name := self._name_in(token)) not in self._node.metadata.state.users:
-            await self._node.metadata.confirm(_NO_USER)
-            if name not in self._node.metadata.state.users:
-                raise Unauthenticated(_NO_USER)
-        return name
-
     async def confirm_admin(self) -> None:
         """If logins are required but no administrator is known, make sure that none exists. Raises Unavailable."""
         if self.enabled and not self._has_admin:
             await self._node.metadata.confirm("no administrator exists")
             self._update(self._node.metadata.state)
 
-    async def confirm_read(self, user: str | None, database: str) -> None:
+    async def confirm_read(self, user: str | None, database: str, policy: str | None = None) -> None:
         """If ``may_read`` is false, make sure that it is not because of outdated metadata. Raises Unavailable."""
-        if not self.may_read(user, database):
+        if not self.may_read(user, database, policy):
             await self._node.metadata.confirm(f'permission denied for database "{database}"')
 
-    async def _verify(self, credentials: UserPassword, address: str) -> User:
-        user = self._node.metadata.state.users.get(credentials.name)
-        if not await self._passwords.check(credentials, None if user is None else user.hash, address) or user is None:
-            raise Unauthenticated("authorization failed")
-        return user
+    async def confirm_read_part(self, user: str | None, database: str) -> None:
+        """Do what ``confirm_read`` does, but for ``may_read_part``."""
+        if not self.may_read_part(user, database):
+            await self.confirm_read(user, database)
 
     def known_user(self, credentials: Credentials | None) -> str | None:
         """Return the user if the credentials can be verified without hashing a password.
 
-        Otherwise return None; the caller must then call ``log_in`` or ``log_in_with_token``.
+        Otherwise return None; the caller must then call ``logins.account``.
         """
-        if credentials is None or not self._has_admin:
-            return None
-        if isinstance(credentials, BearerToken):
-            try:
-                name = self._name_in(credentials)
-            except Unauthenticated:
-                return None
-            return name if name in self._node.metadata.state.users else None
-        user = self._node.metadata.state.users.get(credentials.name)
-        return credentials.name if user is not None and self._passwords.known(credentials, user.hash) else None
-
-    def _name_in(self, token: BearerToken) -> str:
-        """Return the user name in a bearer token. Raises Unauthenticated if the token is invalid."""
-        secret = self._node.config.http.shared_secret
-        if not secret:
-            raise Unauthenticated(f"bearer auth disabled because [http] shared-secret is not set: {LOGIN_HINT}")
-        # Imported lazily, because few clusters use bearer tokens.
-        from dsdbd.auth.jwt_tokens import user_of_token
-
-        return user_of_token(token.text, secret, self._node.clock.now_ns() / 1e9)
+        return self.logins.known_user(credentials) if credentials is not None and self._has_admin else None
 
     def is_administrator(self, user: str | None) -> bool:
         """Return True if ``user`` is an administrator or authentication is disabled."""
         return not self.enabled or is_administrator(self._node.metadata.state, user or "")
 
-    def may_write(self, user: str, database: str) -> bool:
-        """Return True if ``user`` may write to ``database``."""
-        return lookups.has_privilege(self._node.metadata.state, user, database, Privilege.WRITE)
+    def may_write(self, user: str, database: str, policy: str) -> bool:
+        """Return True if ``user`` may write to a retention policy; "" is the default one."""
+        return lookups.has_privilege(self._node.metadata.state, user, database, Privilege.WRITE, policy)
 
-    def may_read(self, user: str | None, database: str) -> bool:
-        """Return True if ``user`` may read from ``database`` or authentication is disabled."""
+    def may_read(self, user: str | None, database: str, policy: str | None = None) -> bool:
+        """Return True if ``user`` may read a whole database or one ``policy``, or if authentication is disabled."""
         if not self.enabled:
             return True
-        return user is not None and lookups.has_privilege(self._node.metadata.state, user, database, Privilege.READ)
+        state = self._node.metadata.state
+        return user is not None and lookups.has_privilege(state, user, database, Privilege.READ, policy)
 
-    def authorize(self, user: str | None, statement: ast.Statement, database: str) -> None:
-        """Raise Forbidden unless ``user`` may run the statement with ``database`` as the default database."""
-        reason = why_forbidden(self._node.metadata.state, user, statement, database) if self.enabled else ""
+    def may_read_part(self, user: str | None, database: str) -> bool:
+        """Return True if ``may_read`` holds for a database or for one of its retention policies."""
+        return not self.enabled or (
+            user is not None and lookups.may_read_part(self._node.metadata.state, user, database)
+        )
+
+    def authorize(self, user: str | None, statement: ast.Statement, database: str, policy: str = "") -> None:
+        """Raise Forbidden unless ``user`` may run the statement in a request with this database and policy."""
+        reason = why_forbidden(self._node.metadata.state, user, statement, database, policy) if self.enabled else ""
         if reason:
             raise Forbidden(f"error authorizing query: {reason}")
 
-    async def authorize_write(self, user: str | None, database: str) -> None:
-        """Raise Forbidden unless ``user`` may write to ``database``, or Unavailable if that cannot be decided."""
+    async def authorize_write(self, user: str | None, database: str, policy: str) -> None:
+        """Raise Forbidden unless ``user`` may write to a retention policy, or Unavailable if that cannot be decided."""
         if self.enabled:
-            await self._node.metadata.decide(lambda: self._check_write(user, database))
+            await self._node.metadata.decide(lambda: self._check_write(user, database, policy))
 
-    async def _check_write(self, user: str | None, database: str) -> None:
+    async def _check_write(self, user: str | None, database: str, policy: str) -> None:
         if user is None:
             raise Forbidden(f'user is required to write to database "{database}"')
-        if not self.may_write(user, database):
-            raise Forbidden(f'"{user}" user is not authorized to write to database "{database}"')
+        if self.may_write(user, database, policy):
+            return
+        state = self._node.metadata.state
+        if token_of(state, user) is not None:
+            raise Forbidden(
+                f"{user} is not authorized to write, requires WRITE on {_full_name(state, database, policy)}"
+            )
+        raise Forbidden(f'"{user}" user is not authorized to write to database "{database}"')
 
 
-def why_forbidden(state: MetaState, user: str | None, statement: ast.Statement, database: str) -> str:
+def why_forbidden(state: MetaState, user: str | None, statement: ast.Statement, database: str, policy: str = "") -> str:
     """Return the reason that ``user`` is denied permission to run a statement, or "" if it is allowed.
 
     ``user`` is None if no administrator exists yet.
@@ -154,15 +131,34 @@ def why_forbidden(state: MetaState, user: str | None, statement: ast.Statement, 
     if is_administrator(state, user) or _concerns_user(statement, user):
         return ""
     for demand in required_privileges(statement):
-        where = demand.database or database
         if demand.admin:
             needs = "requires admin privilege"
-        elif lookups.has_privilege(state, user, where, _PRIVILEGES[demand.privilege]):
-            continue
-        else:
+        elif (where := _where_missing(state, user, demand, (database, policy))) is not None:
             needs = f"requires {demand.privilege.value} on {where}"
+        else:
+            continue
         return f"{user} not authorized to execute statement '{redact(to_text(statement))}', {needs}"
     return ""
+
+
+def _where_missing(state: MetaState, user: str, demand: RequiredPrivilege, request: Place) -> str | None:
+    """Return the name of the object on which ``user`` lacks a privilege, or None if the privilege is held."""
+    place: tuple[str, str | None] = demand.database or request[0], None
+    if demand.extent is Extent.POLICY:
+        place = place_of(state, demand.database, demand.policy, request)
+    elif demand.extent is Extent.DELETE:
+        place = place_of_delete(state, user, request)
+    database, policy = place
+    if lookups.has_privilege(state, user, database, _PRIVILEGES[demand.privilege], policy):
+        return None
+    if demand.extent is Extent.ANY_POLICY and readable_places(state, user, database):
+        return None
+    return database if policy is None or token_of(state, user) is None else _full_name(state, database, policy)
+
+
+def _full_name(state: MetaState, database: str, policy: str) -> str:
+    found = lookups.find_policy(state, database, policy or None)
+    return ".".join(filter(None, (database, policy if found is None else found.name)))
 
 
 def _concerns_user(statement: ast.Statement, user: str) -> bool:

@@ -487,11 +487,12 @@ class Privilege(enum.StrEnum):
 
 
 class CreateUser(Statement, frozen=True):
-    """CREATE USER name WITH PASSWORD '…' [WITH ALL PRIVILEGES]."""
+    """CREATE USER name WITH PASSWORD [HASH] '…' [WITH ALL PRIVILEGES]."""
 
     name: str
     password: str
     admin: bool = False
+    is_hash: bool = False
 
 
 class DropUser(Statement, frozen=True):
@@ -505,6 +506,78 @@ class SetPassword(Statement, frozen=True):
 
     name: str
     password: str
+
+
+class Access(msgspec.Struct, frozen=True):
+    """A token's privilege on a database, on a retention policy, or on the buckets with an organization's ID."""
+
+    privilege: Privilege
+    database: str = ""
+    policy: str = ""
+    organization: str = ""
+
+
+class CreateToken(Statement, frozen=True):
+    """CREATE TOKEN name [DESCRIPTION '…'] [EXPIRES '…' | EXPIRES IN duration] [DISABLED] [GRANT access, …] [WITH …].
+
+    ``source`` is VALUE, HASH or PASSWORD HASH, and tells what ``secret`` is. Without it, a value is generated.
+    """
+
+    name: str
+    description: str = ""
+    expires_at: str = ""
+    expires_in_ns: int = 0
+    is_disabled: bool = False
+    access: tuple[Access, ...] = ()
+    source: str = ""
+    secret: str = ""
+
+
+class AlterToken(Statement, frozen=True):
+    """ALTER TOKEN name ENABLE or DISABLE."""
+
+    name: str
+    is_disabled: bool
+
+
+class DropToken(Statement, frozen=True):
+    """DROP TOKEN name."""
+
+    name: str
+
+
+class GrantToken(Statement, frozen=True):
+    """GRANT access TO TOKEN name."""
+
+    access: Access
+    name: str
+
+
+class RevokeToken(Statement, frozen=True):
+    """REVOKE access FROM TOKEN name."""
+
+    access: Access
+    name: str
+
+
+class BucketMapping(msgspec.Struct, frozen=True):
+    """A DBRP mapping in SET BUCKET."""
+
+    database: str
+    policy: str
+    is_default: bool = False
+
+
+class SetBucket(Statement, frozen=True):
+    """SET BUCKET FOR database.policy = 'name' [ID '…'] [ORGANIZATION 'id' [NAME '…']] [MAPPING …], or = OFF."""
+
+    database: str
+    policy: str
+    name: str | None
+    id: str = ""
+    organization_id: str = ""
+    organization: str = ""
+    mappings: tuple[BucketMapping, ...] = ()
 
 
 class Grant(Statement, frozen=True):

@@ -30,6 +30,14 @@ class ShowShardGroups(Statement, frozen=True):
     """SHOW SHARD GROUPS."""
 
 
+class ShowTokens(Statement, frozen=True):
+    """SHOW TOKENS."""
+
+
+class ShowBuckets(Statement, frozen=True):
+    """SHOW BUCKETS."""
+
+
 class ShowUsers(Statement, frozen=True):
     """SHOW USERS."""
 

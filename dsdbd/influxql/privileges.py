@@ -8,6 +8,7 @@ administrator can drop measurements, shards, retention policies or databases.
 
 from __future__ import annotations
 
+import enum
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -18,17 +19,31 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 
+class Extent(enum.Enum):
+    """The part of a database on which a privilege is required. Only tokens can have one on less than all of it."""
+
+    DATABASE = enum.auto()
+    POLICY = enum.auto()
+    """The named retention policy, or else that of the request, or else the default."""
+    ANY_POLICY = enum.auto()
+    """At least one retention policy. The result is limited to those on which the privilege is held."""
+    DELETE = enum.auto()
+    """Whatever the delete affects."""
+
+
 class RequiredPrivilege(msgspec.Struct, frozen=True):
     """A required privilege: admin rights, or a privilege on a database (``None`` means the request's database)."""
 
     privilege: ast.Privilege
     database: str | None = None
     admin: bool = False
+    extent: Extent = Extent.DATABASE
+    policy: str | None = None
 
 
 ADMIN: Final = RequiredPrivilege(ast.Privilege.ALL, admin=True)
-_READ_REQUEST_DATABASE: Final = RequiredPrivilege(ast.Privilege.READ)
-_ALL_REQUEST_DATABASE: Final = RequiredPrivilege(ast.Privilege.ALL)
+_READ_REQUEST_DATABASE: Final = RequiredPrivilege(ast.Privilege.READ, extent=Extent.ANY_POLICY)
+_ALL_REQUEST_DATABASE: Final = RequiredPrivilege(ast.Privilege.ALL, extent=Extent.DELETE)
 
 
 def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ...]:
@@ -49,15 +64,15 @@ def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ..
             return (_ALL_REQUEST_DATABASE,)
         case ast.DropContinuousQuery(_, database) | ast.BackfillContinuousQuery(_, database):
             return (RequiredPrivilege(ast.Privilege.ALL, database),)
-        case ast_show.ShowDatabases() | ast_show.ShowOptions() | ast.KillQuery():
+        case ast_show.ShowDatabases() | ast_show.ShowBuckets() | ast_show.ShowOptions() | ast.KillQuery():
             return ()
         case ast_show.ShowContinuousQueries() | ast_show.ShowQueries():
             return (_READ_REQUEST_DATABASE,)
         case ast_show.ShowRetentionPolicies() | ast_show.ShowMeasurements():
-            return (RequiredPrivilege(ast.Privilege.READ, statement.database),)
+            return (RequiredPrivilege(ast.Privilege.READ, statement.database, extent=Extent.ANY_POLICY),)
         case _ if isinstance(statement, ast_show.FromStatement):
             own = RequiredPrivilege(ast.Privilege.READ, statement.database)
-            return _unique((own, *_sources(statement.sources, statement.database)))
+            return _on(Extent.ANY_POLICY, (own, *_sources(statement.sources, statement.database)))
         case _:
             return (ADMIN,)
 
@@ -81,13 +96,13 @@ def referenced_databases(statements: Iterable[ast.Statement], database: str) -> 
 def _select(select: ast.Select, database: str | None = None) -> tuple[RequiredPrivilege, ...]:
     privileges = _sources(select.sources, database)
     if select.target is not None:
-        privileges += (RequiredPrivilege(ast.Privilege.WRITE, select.target.database or database),)
+        privileges += (_on_policy(ast.Privilege.WRITE, select.target, database),)
     return _unique(privileges)
 
 
 def _continuous_query(statement: ast.CreateContinuousQuery) -> tuple[RequiredPrivilege, ...]:
     own = RequiredPrivilege(ast.Privilege.READ, statement.database)
-    return _unique((own, *_select(statement.source, statement.database)))
+    return _on(Extent.DATABASE, (own, *_select(statement.source, statement.database)))
 
 
 def _sources(sources: tuple[ast.Source, ...], database: str | None) -> tuple[RequiredPrivilege, ...]:
@@ -96,8 +111,18 @@ def _sources(sources: tuple[ast.Source, ...], database: str | None) -> tuple[Req
         if isinstance(source, ast.SubQuery):
             privileges += _select(source.statement, database)
         else:
-            privileges += (RequiredPrivilege(ast.Privilege.READ, source.database or database),)
+            privileges += (_on_policy(ast.Privilege.READ, source, database),)
     return privileges
+
+
+def _on_policy(privilege: ast.Privilege, source: ast.Measurement, database: str | None) -> RequiredPrivilege:
+    return RequiredPrivilege(
+        privilege, source.database or database, extent=Extent.POLICY, policy=source.retention_policy
+    )
+
+
+def _on(extent: Extent, privileges: tuple[RequiredPrivilege, ...]) -> tuple[RequiredPrivilege, ...]:
+    return _unique(tuple(RequiredPrivilege(one.privilege, one.database, extent=extent) for one in privileges))
 
 
 def _unique(privileges: tuple[RequiredPrivilege, ...]) -> tuple[RequiredPrivilege, ...]:

@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 
 from dsdbd.limits import MAX_ZONE_CHARACTERS
-from dsdbd.meta.state import BackupRun, Partition, Privilege, SchemaChange, Shard, SubscriptionMode
+from dsdbd.meta.state import BackupRun, Bucket, Partition, Privilege, SchemaChange, Shard, SubscriptionMode, Token
 from dsdbd.meta.state.open_join import JoinPolicy
 from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.field_type import FieldType
@@ -296,6 +296,25 @@ class DropRetentionPolicy(_NamedInDatabase, frozen=True):
     keep_ns: Int64 = 0
 
 
+class SetBucket(_Command, frozen=True):
+    """Replace the bucket of a retention policy, or remove it with None. Needs feature level 12."""
+
+    database: str
+    policy: str
+    bucket: Bucket | None
+
+
+class CreateBucket(_Command, frozen=True):
+    """Create a retention policy and name it as a bucket. Repeating this is not an error. Needs feature level 12.
+
+    Unless ``is_admin`` is set, all retention policies of the database must belong to the bucket's organization.
+    """
+
+    creation: CreateDatabase | CreateRetentionPolicy
+    naming: SetBucket
+    is_admin: bool
+
+
 # --- shard groups
 class CreateShardGroups(_Command, frozen=True):
     """Create any shard groups needed to cover ``times_ns``. Returns CoveringShardGroups, without duplicates.
@@ -528,12 +547,14 @@ class CreateUser(_Command, frozen=True):
     """Create a user; repeating the command with the same name, hash and admin flag is not an error.
 
     ``first`` means that the client sent no credentials, so the command is rejected once an administrator exists.
+    ``is_import`` needs feature level 12, and rejects a name and hash that have been imported before.
     """
 
     name: str
     hash: str
     admin: bool = False
     first: bool = False
+    is_import: bool = False
 
 
 class UpdateUser(_Command, frozen=True):
@@ -562,6 +583,43 @@ class SetAdminPrivilege(_Command, frozen=True):
 
     user: str
     admin: bool
+
+
+class ReplaceHash(_Command, frozen=True):
+    """Replace the password hash of a user or token, unless it has changed. Needs feature level 12."""
+
+    user: str
+    previous: str
+    hash: str
+
+
+class CreateToken(_Command, frozen=True):
+    """Create an API token. All commands for tokens need feature level 12."""
+
+    token: Token
+    is_import: bool = False
+
+
+class SetTokenDisabled(_Command, frozen=True):
+    """Disable a token, or enable it again."""
+
+    name: str
+    is_disabled: bool
+
+
+class ChangeTokenPrivilege(_Command, frozen=True):
+    """Add the bits of ``privilege`` to a token's privilege on a scope, or remove them."""
+
+    name: str
+    scope: str
+    privilege: Privilege
+    is_granted: bool
+
+
+class DropToken(_Command, frozen=True):
+    """Remove a token."""
+
+    name: str
 
 
 class DeclareAuthentication(_Command, frozen=True):
@@ -724,4 +782,11 @@ Command = (
     | RecordSecretRecipient
     | RecordSecretRenewal
     | RecordPruning
+    | SetBucket
+    | CreateBucket
+    | ReplaceHash
+    | CreateToken
+    | SetTokenDisabled
+    | ChangeTokenPrivilege
+    | DropToken
 )

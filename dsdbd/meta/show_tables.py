@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.statements import exemptions_text, partition_text
 from dsdbd.meta.state import lookups
+from dsdbd.meta.state.tokens import token_of
 from dsdbd.text.sizes import size_literal
 from dsdbd.text.times import duration_text, time_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from dsdbd.meta.state import MetaState, Node, RetentionPolicy, ShardGroup
+    from dsdbd.meta.state import Database, MetaState, Node, RetentionPolicy, ShardGroup
 
 Cell = str | int | bool | list[str]
 
@@ -26,9 +27,9 @@ class Table(NamedTuple):
     rows: list[tuple[Cell, ...]]
 
 
-def show_databases(state: MetaState) -> Table:
-    """Return the names of all databases, in order of creation."""
-    return Table("databases", ("name",), [(name,) for name in state.databases])
+def show_databases(names: Sequence[str]) -> Table:
+    """Return the names of some databases."""
+    return Table("databases", ("name",), [(name,) for name in names])
 
 
 def show_options(state: MetaState, names: Sequence[str]) -> Table:
@@ -40,13 +41,12 @@ def show_options(state: MetaState, names: Sequence[str]) -> Table:
     return Table("databases", ("name", "replicaLabel", "otlpTranslation"), rows)
 
 
-def show_retention_policies(state: MetaState, database_name: str) -> Table:
-    """Return a database's retention policies, in order of creation. Raises NotFound.
+def show_retention_policies(owner: Database) -> Table:
+    """Return a database's retention policies, in order of creation.
 
     Clients address columns by position, so an optional column is included only if a retention policy has a value for
     that column or for a later column.
     """
-    owner = lookups.database(state, database_name)
     required = ("name", "duration", "shardGroupDuration", "replicaN", "default")
     columns = (
         *required,
@@ -140,8 +140,8 @@ def show_users(state: MetaState) -> Table:
 
 
 def show_grants(state: MetaState, user_name: str) -> Table:
-    """Return a user's privileges, sorted by database. Raises NotFound."""
-    held = sorted(lookups.user(state, user_name).privileges.items())
+    """Return a user's privileges, sorted by database, or a token's privileges by scope. Raises NotFound."""
+    held = sorted((token_of(state, user_name) or lookups.user(state, user_name)).privileges.items())
     return Table(
         "", ("database", "privilege"), [(name, ast.Privilege[str(privilege.name)].value) for name, privilege in held]
     )

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dsdbd.coordinator.statements.passwords import is_same_password
+from dsdbd.meta.state.tokens import token_of
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.sql.interface import SqlSession
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from dsdbd.auth.authenticator import Account
     from dsdbd.auth.authorizer import Authorizer
-    from dsdbd.meta.state import MetaState, User
+    from dsdbd.meta.state import MetaState
 
 
 class LoginExpired(PgsqlError):
@@ -28,7 +31,7 @@ class Login:
     """
 
     def __init__(
-        self, auth: Authorizer, state: Callable[[], MetaState], user: User | None, database: str, address: str
+        self, auth: Authorizer, state: Callable[[], MetaState], user: Account | None, database: str, address: str
     ) -> None:
         self._auth = auth
         self._state = state
@@ -43,21 +46,28 @@ class Login:
             return
         if self._user is None:
             raise LoginExpired("authentication is now required")
-        current = self._state().users.get(self._user.name)
+        state = self._state()
+        current = state.users.get(self._user.name) or token_of(state, self._user.name)
         if current is None:
             raise LoginExpired(f'user "{self.user}" was dropped')
         # Hashes are salted, so this also detects a new user with the same name and password.
-        if current.hash != self._user.hash:
+        if not is_same_password(self._user.hash, current.hash):
             raise LoginExpired(f'user "{self.user}" was re-created or has a new password')
+        if problem := self._auth.logins.problem_of(self._user.name):
+            raise LoginExpired(problem)
 
     @property
     def is_admin(self) -> bool:
         """Whether the user currently has administrator privileges."""
         return self._auth.is_administrator(self.user)
 
-    def may_read(self, database: str) -> bool:
-        """Return True if the user is currently allowed to read ``database``."""
-        return self._auth.may_read(self.user, database)
+    def may_read(self, database: str, policy: str | None = None) -> bool:
+        """Return True if the user is currently allowed to read a whole database, or one ``policy``."""
+        return self._auth.may_read(self.user, database, policy)
+
+    def may_connect(self, database: str) -> bool:
+        """Return True if the user is currently allowed to read at least a part of a database."""
+        return self._auth.may_read_part(self.user, database)
 
 
 class StatementAccess:
@@ -66,25 +76,26 @@ class StatementAccess:
     def __init__(self, login: Login) -> None:
         login.verify()
         self._login = login
-        self._databases: set[str] = set()
+        self._used: set[tuple[str, str | None]] = set()
         self.session = SqlSession(
             may_read=self._may_read,
+            may_read_policy=self._may_read,
             database=login.database,
             user=login.user,
             is_admin=login.is_admin,
             address=login.address,
         )
 
-    def _may_read(self, database: str) -> bool:
-        is_allowed = self._login.may_read(database)
+    def _may_read(self, database: str, policy: str | None = None) -> bool:
+        is_allowed = self._login.may_read(database, policy)
         if is_allowed:
-            self._databases.add(database)
+            self._used.add((database, policy))
         return is_allowed
 
     def verify(self) -> None:
         """Raise PgsqlError if the user has lost a privilege that the statement used."""
         login = self._login
         login.verify()
-        if not login.is_admin and (self.session.is_admin or not all(map(login.may_read, list(self._databases)))):
+        if not login.is_admin and (self.session.is_admin or not all(login.may_read(*one) for one in list(self._used))):
             message = f'privileges of user "{login.user}" were revoked after the statement started'
             raise PgsqlError(SqlState.FORBIDDEN, message, "Run the statement again.")

@@ -15,8 +15,9 @@ from dsdbd.system.network.own_names import is_loopback_ip
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
+    from dsdbd.auth.authenticator import Account
     from dsdbd.auth.authorizer import Authorizer
-    from dsdbd.meta.state import MetaState, User
+    from dsdbd.meta.state import MetaState
     from dsdbd.pgsql.link import ClientLink
 
 _MAINTENANCE_DATABASE = "postgres"
@@ -49,7 +50,7 @@ async def log_in(
     try:
         user = await _user(link, name, auth) if auth.enabled else None
         if database in state().databases:
-            await auth.confirm_read(name, database)
+            await auth.confirm_read_part(None if user is None else user.name, database)
     except NoLeader as error:
         raise PgsqlError(SqlState.NOT_READY, error.message) from error
     if database not in state().databases and database != _MAINTENANCE_DATABASE:
@@ -61,20 +62,20 @@ async def log_in(
     databases = state().databases
     login = Login(auth, state, user, database if database in databases else "", link.address)
     if database in databases:
-        if not login.may_read(database):
+        if not login.may_connect(database):
             raise PgsqlError(
                 SqlState.FORBIDDEN,
                 f'permission denied for database "{database}": user "{login.user}" does not have the READ privilege',
             )
     elif database != _MAINTENANCE_DATABASE:
-        readable = sorted(filter(login.may_read, databases))
+        readable = sorted(filter(login.may_connect, databases))
         named = ", ".join(readable[:_MAX_DATABASES_IN_HINT]) + (", …" if len(readable) > _MAX_DATABASES_IN_HINT else "")
         hint = f"Available databases: {named}." if named else "You do not have permission to read any database."
         raise PgsqlError(SqlState.UNKNOWN_DATABASE, f'database "{database}" does not exist', hint)
     return login
 
 
-async def _user(link: ClientLink, name: str, auth: Authorizer) -> User:
+async def _user(link: ClientLink, name: str, auth: Authorizer) -> Account:
     """Request the password, and return the account against which it was verified."""
     await auth.confirm_admin()
     if not auth.has_admin:
@@ -86,6 +87,6 @@ async def _user(link: ClientLink, name: str, auth: Authorizer) -> User:
     if letter != b"p":
         raise ProtocolViolation("expected a password")
     try:
-        return await auth.account(UserPassword(name, client.parse_text(content)), link.address)
+        return await auth.logins.account(UserPassword(name, client.parse_text(content)), link.address)
     except Unauthenticated as error:
         raise PgsqlError(SqlState.WRONG_PASSWORD, f'password authentication failed for user "{name}"') from error

@@ -67,8 +67,8 @@ _LISTS = re.compile(r"(\bIN \(|\[)\?(?>, \?)++")
 _ROWS = re.compile(r"(\(\?(?>, \?)*+\))(?>, \1)++")
 _ALTERNATIVES = re.compile(r"""(?<=[ (])((?:"[^"]*+"|\w++)(?:::tag)? (?:=~?|![=~]|<>) \?)(?> (?:OR|AND) \1)++""")
 _CREDENTIALS = re.compile(
-    r"(^(?:create|alter) user\b|(?<![^ ])password\b|: ?/ /|^create subscription\b(?=.*@)|^create (?:\w++ ){0,3}secret\b"
-    r"|^set \w*(?:secret|token)\w*+).+",
+    r"(^(?:create|alter) user\b|^(?:create|alter|drop) token\b|(?<![^ ])password\b|: ?/ /|^create subscription\b(?=.*@)"
+    r"|^create (?:\w++ ){0,3}secret\b|^set \w*(?:secret|token)\w*+).+",
     re.IGNORECASE | re.DOTALL,
 )
 """Matches the part of a mistyped statement after which a password may lack its quotes. ``:/ /`` is an unquoted URL."""

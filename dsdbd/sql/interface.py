@@ -52,6 +52,8 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     may_read: Callable[[str], bool]
+    may_read_policy: Callable[[str, str], bool] | None = None
+    """Returns whether the user may read one retention policy, as a token may without ``may_read``."""
     database: str = ""
     user: str | None = None
     is_admin: bool = True
@@ -72,6 +74,10 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     """
     process_id: int = 0
     """The ID with which a PostgreSQL client cancels its statements; 0 for other clients."""
+
+    def may_scan(self, database: str, policy: str) -> bool:
+        """Return True if the user may read a retention policy."""
+        return self.may_read(database) or bool(self.may_read_policy and self.may_read_policy(database, policy))
 
 
 class Description(msgspec.Struct, frozen=True):

@@ -45,9 +45,9 @@ _PASSWORD_PATTERNS = tuple(
         rf"set\s++password(?>\s++for\b)?+\s*+(?:{_NAME}\s*+=\s*+({_STRING}|[^\s&;]+)|(.*))",
         # A comment may separate SET from PASSWORD.
         rf"password\s++for\s*+{_NAME}\s*+=\s*+({_STRING})",
-        rf"password\s*+(?:[=:]\s*+)?({_STRING})",
+        rf"password\s*+(?:[=:]\s*+|hash\s*+)?({_STRING})",
         # These are not valid statements, but contain a password nevertheless.
-        r"with\s++password\s++(?!['\"])([^\s&;]+)",
+        r"with\s++password\s++(?!['\"]|hash\s*+['\[])([^\s&;]+)",
         r"password=(?!['\"])([^\s&'\"]+)",
     )
 )
@@ -56,6 +56,22 @@ _PASSWORD_PATTERNS = tuple(
 _CREATE_USER = re.compile(
     rf"(?:create|alter)\s++user\s++{_NAME}(?:\s++(?!(?:with\s++)?(?:password|/|--)|\[REDACTED|HTTP/)(.+)|())", _FLAGS
 )
+_QUOTED_NAME = r""""(?>\\.|[^"])*+\""""
+_TOKEN_CLAUSE = (
+    r"description\s*+'(?>\\.|[^'])*+'|expires\s*+(?:'[\dTZ:.+ -]*+'|in\s++\d\w{0,15}\b)|disabled\b"
+    r"|(?:grant\b|,)\s*+(?:read|write|all(?>\s++privileges)?)\s++on\s++"
+    rf"(?:organization\s*+'[0-9a-f]{{16}}'|(?>(?>{_QUOTED_NAME}|[\w.])+))"
+    r"|with\s++(?:value|(?>password\s++)?hash)\b|\[REDACTED\]"
+)
+# Whatever follows the clauses that are known to be harmless may be the value of the token.
+_CREATE_TOKEN = re.compile(
+    rf"(?:create|alter)\s++token\s++(?>{_QUOTED_NAME}|\w*+)(?>(?>\s*+(?:{_TOKEN_CLAUSE}))*)\s*+"
+    r"(?:(?!;|HTTP/|enable\s*+(?:[;']|$)|disable\s*+(?:[;']|$))(.+)|())",
+    _FLAGS,
+)
+_TOKEN_VALUE = re.compile(rf"\bwith\s++(?:value|hash)\s*+(?=['\"])({_STRING})", _FLAGS)
+_GENERATED_TOKEN = re.compile(r"(?<![\w-])(?:dsdb_([\w-]{43})(?![\w-])|([\w-]{86}==))", re.ASCII)
+"""Matches the tokens that DSDB and InfluxDB 2.x generate, which may have been sent as a name by mistake."""
 _MISSPELLED_SET_PASSWORD = re.compile(rf"\bset\s++(?!password\b)p\w*+\s++for\s++{_NAME}\s*+(.*)", _FLAGS)
 _SQL_SECRET = re.compile(rf"(?:secret(?:_access_key)?|_token)\s*+(?:(?:=|to\b)\s*+)?(?=['$])({_STRING})", _FLAGS)
 _AUTHORIZATION = re.compile(r"authorization['\"]?\s*+[:=,] ?(.*)", _FLAGS)
@@ -76,7 +92,8 @@ _ESCAPES = re.compile(r"(?>%[0-9a-f]{2})++", re.IGNORECASE)
 
 _CLUES = re.compile(
     "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|subscription|:/|:%2f|(?<![g-z])p(?:=|%3d)"
-    r"|set(?:[\s+]|%20|%0a)+p|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])"
+    r"|set(?:[\s+]|%20|%0a)+p|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])|dsdb_[\w-]{43}"
+    r"|(?:==|%3d)(?:(?<=[\w-]{86}==)|(?<=[\w-]{86}%3d))"
 )
 """Matches anything that suggests that a string may contain a secret.
 
@@ -166,6 +183,9 @@ def _secrets(text: str) -> Iterator[_Range]:
     for pattern, is_possible in (
         (_CREATE_USER, "user" in folded),
         (_MISSPELLED_SET_PASSWORD, "set" in folded and "for" in folded),
+        (_CREATE_TOKEN, "token" in folded),
+        (_TOKEN_VALUE, "token" in folded),
+        (_GENERATED_TOKEN, "dsdb_" in folded or "==" in text),
         (_SQL_SECRET, "secret" in folded or "_token" in folded),
         (_AUTHORIZATION, "authorization" in folded),
         (_USERINFO, "://" in folded),
@@ -207,7 +227,8 @@ def _has_pasted_password(text: str) -> bool:
     """Return True if a statement about users or passwords contains typographic or invisible characters."""
     plain = plain_text(text)
     folded = plain.casefold()
-    return plain != text and ("password" in folded or ("user" in folded and ("create" in folded or "alter" in folded)))
+    is_account = "user" in folded or "token" in folded
+    return plain != text and ("password" in folded or (is_account and ("create" in folded or "alter" in folded)))
 
 
 def _secret_parameters(text: str) -> Iterator[_Range]:

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.auth.credentials import BearerToken, UserPassword, credentials_of
+from dsdbd.auth.credentials import ApiToken, BearerToken, UserPassword, credentials_of
 from dsdbd.errors import Unauthenticated
 
 NAME = st.text(st.characters(codec="utf-8"), min_size=1, max_size=20).filter(lambda name: ":" not in name)
@@ -41,12 +41,15 @@ def test_v2_v3_and_bearer_tokens() -> None:
         assert credentials_of({}, f"{scheme} ann:a:b c") == UserPassword("ann", "a:b c")
     assert credentials_of({}, "Bearer a.b.c") == credentials_of({}, "bearer a.b.c") == BearerToken("a.b.c")
     for header in ("Token ann", "Token a.b.c", "Bearer", "Bearer ", "Bearer a b"):
-        with pytest.raises(Unauthenticated, match="unable to parse authentication credentials: send a user's name"):
-            credentials_of({}, header)
+        token = credentials_of({}, header)
+        assert isinstance(token, ApiToken) and token.text == header.partition(" ")[2]
+        assert token.problem.startswith("unable to parse authentication credentials: send a user's name")
     for header in ("", "Digest ann:a", f"Basic {encoded('ann')}"):
         with pytest.raises(Unauthenticated, match=r"unable to parse authentication credentials$"):
             credentials_of({}, header)
 
 
 def test_repr_hides_secrets() -> None:
-    assert "hidden" not in repr(UserPassword("ann", "hidden")) + repr(BearerToken("hidden"))
+    assert "hidden" not in repr(
+        [UserPassword("ann", "hidden", "hidden"), BearerToken("hidden"), ApiToken("hidden", "")]
+    )

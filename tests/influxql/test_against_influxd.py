@@ -33,6 +33,8 @@ OWN_STATEMENTS = (
     "EXPLAIN DROP",
     "time(1y",
     "BACKFILL",
+    "TOKEN",
+    "BUCKET",
     "SERVER",
     "SHOW REPAIRS",
     "DROPPED",

@@ -84,4 +84,8 @@ def everything(database: str | None = None) -> RequiredPrivilege:
 )
 def test_required_privileges(text: str, expected: tuple[RequiredPrivilege, ...]) -> None:
     (statement,) = parse(text)
-    assert required_privileges(statement) == expected
+    # tests/rules/privileges/test_tokens.py checks the retention policies.
+    assert (
+        tuple(RequiredPrivilege(one.privilege, one.database, one.admin) for one in required_privileges(statement))
+        == expected
+    )

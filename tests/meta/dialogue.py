@@ -63,8 +63,8 @@ def _answer(result: Result) -> list[str]:
 def _question(now: MetaState, words: list[str]) -> list[str]:
     questions = {
         "servers": show_tables.show_servers,
-        "databases": show_tables.show_databases,
-        "policies": show_tables.show_retention_policies,
+        "databases": lambda state: show_tables.show_databases(list(state.databases)),
+        "policies": lambda state, name: show_tables.show_retention_policies(lookups.database(state, name)),
         "shards": show_tables.show_shards,
         "groups": show_tables.show_shard_groups,
         "users": show_tables.show_users,

@@ -262,9 +262,9 @@ def test_influxdb_shows_the_same_policies_users_and_grants(server):
     for statement, _, _ in STEPS:
         server.result(statement)
     for statement, table in (
-        ("SHOW DATABASES", show_tables.show_databases(machine.state)),
-        ("SHOW RETENTION POLICIES ON db", show_tables.show_retention_policies(machine.state, "db")),
-        ("SHOW RETENTION POLICIES ON d3", show_tables.show_retention_policies(machine.state, "d3")),
+        ("SHOW DATABASES", show_tables.show_databases(list(machine.state.databases))),
+        ("SHOW RETENTION POLICIES ON db", show_tables.show_retention_policies(machine.state.databases["db"])),
+        ("SHOW RETENTION POLICIES ON d3", show_tables.show_retention_policies(machine.state.databases["d3"])),
         ("SHOW USERS", show_tables.show_users(machine.state)),
         ("SHOW GRANTS FOR u", show_tables.show_grants(machine.state, "u")),
         ("SHOW SUBSCRIPTIONS", show_tables.show_subscriptions(machine.state)[0]),

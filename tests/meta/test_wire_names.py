@@ -19,6 +19,7 @@ COMMANDS = """
     CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor AnnounceSummaries
     RevertDownsampling CreateProcess SetProcesses UpdateDatabase
     CloseOpenJoin RecordSecretRecipient RecordSecretRenewal RecordPruning
+    SetBucket CreateBucket ReplaceHash CreateToken SetTokenDisabled ChangeTokenPrivilege DropToken
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

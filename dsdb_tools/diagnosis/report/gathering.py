@@ -90,6 +90,7 @@ def names_of_node(client: Client) -> dict[str, set[str]]:
 
     # This statement and the following requests require administrator privileges.
     users = listed("SHOW USERS")
+    users.update(client.query("SHOW TOKENS", timeout_s=_TIMEOUT_S).first_column())  # Earlier releases have none.
     databases = listed("SHOW DATABASES") - {INTERNAL_DATABASE}
     _, status = client.get_document("/cluster/status", _TIMEOUT_S)
     nodes = status.get("nodes", ()) if isinstance(status, Mapping) else ()
@@ -115,7 +116,7 @@ def stored_names(meta_dir: Path) -> dict[str, set[str]]:
     policies = [policy for database in databases for policy in database.policies.values()]
     return {
         "host": {socket.gethostname(), *(split_address(node.tcp_addr)[0] for node in state.nodes)},
-        "user": set(state.users),
+        "user": {*state.users, *state.tokens},
         "database": {database.name for database in databases},
         "measurement": {name for policy in policies for name, _ in policy.schema.items()},
     }

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import numpy as np
 
+from dsdbd.coordinator.backup.access import Access, access_of
 from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData, NotFound, RequestError
 from dsdbd.meta.state import DroppedKind, Privilege, SubscriptionMode, UndropMove, lookups
@@ -169,6 +170,7 @@ class Contents(msgspec.Struct, frozen=True):
     """The end of the time range that a shard's files can cover, if its group has ended early."""
     dropped: list[RetiredEntry] = []
     """The shards that recently left their retention policies before they expired, whether or not they are kept."""
+    access: Access | msgspec.UnsetType = msgspec.UNSET
 
     def never_knew(self, shard_id: int) -> bool:
         """Return True if the cluster metadata never contained this shard ID, so the shard cannot have been dropped."""
@@ -279,6 +281,8 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """True if the metadata was read from a single node, without confirming with a majority that it was current."""
     history: History | msgspec.UnsetType = msgspec.UNSET
     """Unset if it is empty, because releases before 0.4.0 reject the key."""
+    access: Access | msgspec.UnsetType = msgspec.UNSET
+    """Unset if there are no tokens or bucket names, because releases before 0.5.0 reject the key."""
     sha256: str = ""
     """The checksum of the manifest file, computed with this field empty. Set by ``encode_manifest``."""
 
@@ -350,7 +354,7 @@ def manifest_number(name: str) -> int | None:
 def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Contents:
     """Return the metadata and shards that a backup of ``scope`` contains.
 
-    Users are included only in a backup of the whole cluster. Raises NotFound or RequestError.
+    Users and tokens are included only in a backup of the whole cluster. Raises NotFound or RequestError.
     """
     if scope.retention and not scope.database:
         raise RequestError("a database must be specified to back up a retention policy")
@@ -368,6 +372,7 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
         databases = [lookups.database(state, shards[0].database)]
         policy = shards[0].policy
     everything = not (scope.database or scope.shard)
+    places = {(one.name, name) for one in databases for name in one.policies if policy in ("", name)}
     return Contents(
         state.cluster_id,
         version,
@@ -396,6 +401,7 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
             if not 0 < one.duration_ns <= (group.deleted_at_ns or 0) - group.end_ns
             for shard in group.shards
         ],
+        access_of(state).within(places, with_tokens=everything),
     )
 
 

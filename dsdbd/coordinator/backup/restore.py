@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from dsdbd.cluster.shard_map import key_of
+from dsdbd.coordinator.backup.access import restore_access
 from dsdbd.coordinator.backup.manifest import add_digests
 from dsdbd.coordinator.backup.restore_plan import (
     OTHER_RESOLUTION,
@@ -97,6 +98,8 @@ class Restore:
             await self._create_database(names[id(database)], database, done)
         if not wanted.new_database:
             await self._create_queries_and_users(wanted, done)
+            if wanted.access:
+                await restore_access(self._node.metadata, wanted.access, done.made, done.kept)
         return done
 
     async def store(

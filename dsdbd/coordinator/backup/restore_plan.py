@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from dsdbd.coordinator.backup.access import Access
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, UserEntry
 from dsdbd.errors import RequestError
 from dsdbd.meta import commands
@@ -37,6 +38,7 @@ class Preparation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     databases: list[DatabaseEntry]
     users: list[UserEntry] = []
     new_database: str = ""
+    access: Access | msgspec.UnsetType = msgspec.UNSET
 
 
 class Prepared(msgspec.Struct, frozen=True):

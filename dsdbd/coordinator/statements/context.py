@@ -35,6 +35,8 @@ class StatementContext(msgspec.Struct, frozen=True):
     now_ns: int
     cancelled: Cancellation
     user: str | None = None
+    deletes_from: str | None = None
+    """The only retention policy that a delete may affect ("" for the default), or None for all of them."""
 
     @property
     def node(self) -> LocalNode:

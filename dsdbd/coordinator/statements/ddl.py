@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
-from dsdbd.coordinator.statements import continuous_queries, undrop, users
+from dsdbd.coordinator.statements import continuous_queries, tokens, undrop, users
 from dsdbd.coordinator.usage.policy_size import replica_sizes, size_warning
 from dsdbd.errors import MetaRejected, NotFound, RequestError
 from dsdbd.influxql import ast
@@ -17,9 +17,10 @@ from dsdbd.meta.apply.command import HANDLERS
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.refusals import Refusal, policy_named_by_alias
-from dsdbd.meta.state import DroppedKind, lookups
+from dsdbd.meta.state import Bucket, DbrpMapping, DroppedKind, buckets, lookups
 from dsdbd.meta.state.lookups import find_policy
 from dsdbd.meta.state.size_limits import excess_of
+from dsdbd.meta.state.tokens import LEVEL
 from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.replication.transfer.messages import Measure
 
@@ -48,7 +49,9 @@ CHANGES = (
     ast.DropServer,
     ast.DropShard,
     ast.DropDropped,
+    ast.SetBucket,
     *continuous_queries.CHANGES,
+    *tokens.CHANGES,
 )
 """The types of the statements that change the cluster metadata, which ``change`` executes."""
 
@@ -94,10 +97,14 @@ async def _warn_of_size(statement: ast.AlterRetentionPolicy, context: StatementC
 
 async def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
     """Return the metadata command for a statement, or None if no change is needed."""
-    _check_support(statement, context.node.metadata.state.feature_level)
+    check_support(statement, context.node.metadata.state.feature_level)
     match statement:
         case ast.CreateDatabase():
             return _create_database(statement, context)
+        case ast.SetBucket():
+            return _set_bucket(statement)
+        case ast.AlterToken() | ast.DropToken() | ast.GrantToken() | ast.RevokeToken():
+            return tokens.command_of(statement, context.node.metadata.state)
         case ast.AlterDatabase():
             return commands.UpdateDatabase(statement.name, statement.options)
         case ast.DropDatabase() | ast.DropRetentionPolicy() | ast.DropShard() | ast.DropDropped():
@@ -165,8 +172,19 @@ def _drop(statement: ast.Statement, node: LocalNode) -> commands.Command | None:
     return freed
 
 
-def _create_database(statement: ast.CreateDatabase, context: StatementContext) -> commands.CreateDatabase:
-    meta, options = context.node.config.meta, statement.policy
+def _set_bucket(statement: ast.SetBucket) -> commands.SetBucket:
+    bucket = None
+    if statement.name is not None:
+        mappings = tuple(DbrpMapping(one.database, one.policy, one.is_default) for one in statement.mappings)
+        bucket = Bucket(statement.name, statement.id, statement.organization_id, statement.organization, mappings)
+    return commands.SetBucket(statement.database, statement.policy, bucket)
+
+
+def _create_database(statement: ast.CreateDatabase, context: StatementContext) -> commands.CreateDatabase | None:
+    meta, options, state = context.node.config.meta, statement.policy, context.node.metadata.state
+    is_mapped = statement.name not in state.databases and statement.name in buckets.mappings(state)
+    if is_mapped and statement == ast.CreateDatabase(statement.name):
+        return None  # Agents send this statement when they start.
     spec = None
     if options is not None:
         spec = commands.PolicySpec(
@@ -189,7 +207,7 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
     )
 
 
-def _check_support(statement: object, level: int) -> None:
+def check_support(statement: object, level: int) -> None:
     """Raise RequestError if a statement has a clause that some node may ignore, given the cluster's feature level."""
     clauses: list[tuple[object, int, str, str]] = []
     policy = statement.policy if isinstance(statement, ast.CreateDatabase) else statement
@@ -206,6 +224,11 @@ def _check_support(statement: object, level: int) -> None:
         ]
     if isinstance(statement, ast.CreateDatabase | ast.AlterDatabase):
         clauses.append((statement.options, 10, "REPLICA LABEL and OTLP TRANSLATION require", "DSDB 0.4.0 or later"))
+    clauses += [
+        (isinstance(statement, (ast.CreateToken, *tokens.CHANGES)), LEVEL, "tokens require", "DSDB 0.5.0 or later"),
+        (isinstance(statement, ast.SetBucket), LEVEL, "bucket names require", "DSDB 0.5.0 or later"),
+        (getattr(statement, "is_hash", False), LEVEL, "PASSWORD HASH requires", "DSDB 0.5.0 or later"),
+    ]
     for is_used, needed, subject, release in clauses:
         if is_used and level < needed:
             raise RequestError(

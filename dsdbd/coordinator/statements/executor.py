@@ -5,17 +5,21 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterator
 from typing import TYPE_CHECKING, TypeAlias
 
+from msgspec.structs import replace
+
 from dsdbd.coordinator.continuous.conflicts import policy_warning
 from dsdbd.coordinator.reads.explain import explain
 from dsdbd.coordinator.schema_changes.edits import Alteration
+from dsdbd.coordinator.statements import show_databases, tokens
 from dsdbd.coordinator.statements.backfill import backfill
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.context import StatementContext, rows_of
 from dsdbd.coordinator.statements.continuous_queries import with_full_names
-from dsdbd.coordinator.statements.ddl import CHANGES, change
+from dsdbd.coordinator.statements.ddl import CHANGES, change, check_support
 from dsdbd.coordinator.statements.explain_delete import explain_delete
 from dsdbd.coordinator.statements.explain_downsampling import explain_downsampling
 from dsdbd.coordinator.statements.explain_size import explain_size
+from dsdbd.coordinator.statements.places import place_of_delete, with_real_names
 from dsdbd.coordinator.statements.recorded_drops import recorded_drop
 from dsdbd.coordinator.statements.select_into import SelectInto, default_policy, qualified_select, written_rows
 from dsdbd.coordinator.statements.show_queries import kill_query, show_queries
@@ -24,7 +28,6 @@ from dsdbd.coordinator.statements.show_schema import show_schema
 from dsdbd.coordinator.statements.show_stats import show_diagnostics, show_stats
 from dsdbd.coordinator.statements.time_bounds import check_date
 from dsdbd.coordinator.statements.undrop import UNDROPS, show_dropped, undrop
-from dsdbd.coordinator.statements.users import is_administrator
 from dsdbd.coordinator.statements.visibility import may_see_continuous_query
 from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.errors import RequestError
@@ -39,7 +42,15 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 
-POST_ONLY = (*CHANGES, *UNDROPS, ast.BackfillContinuousQuery, ast.DropSeries, ast.DropMeasurement, Alteration)
+POST_ONLY = (
+    *CHANGES,
+    *UNDROPS,
+    ast.CreateToken,
+    ast.BackfillContinuousQuery,
+    ast.DropSeries,
+    ast.DropMeasurement,
+    Alteration,
+)
 """Statements that trigger a "use POST" warning when sent with GET. As in InfluxDB 1.x, DELETE is not included."""
 Series: TypeAlias = Iterator[SeriesRows | SeriesBlock] | AsyncGenerator[ResultPart, None]
 
@@ -53,11 +64,16 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     """
     if type(statement) is ast.Select:
         state = context.services.node.metadata.state
+        statement = with_real_names(state, statement, (context.database, context.policy))
         if parsed := context.services.reader.panels.bind(
             statement, state, context.now_ns, context.database, context.policy
         ):
             check_calendar_support(state, statement)
             return await context.services.reader.execute(parsed, context.cancelled)
+    elif isinstance(statement, ast.Delete | ast.DropSeries | ast.ExplainDelete):
+        request = context.database, context.policy
+        database, only = place_of_delete(context.node.metadata.state, context.user, request)
+        context = replace(context, database=database, deletes_from=only)
     date = unquoted_date(statement)
     warning = "" if date is None else await check_date(date, statement, context)
     series = await _execute(statement, context)
@@ -81,6 +97,9 @@ async def _execute(statement: ast.Statement, context: StatementContext) -> Serie
             options = context.cancelled.options
             options.downsampled = policy_warning(context.node.metadata.state, statement)
         return iter(())
+    if isinstance(statement, ast.CreateToken):
+        check_support(statement, context.node.metadata.state.feature_level)
+        return iter(await tokens.create_token(statement, context))
     if isinstance(statement, UNDROPS):
         with context.services.deleter.in_flight.track():
             return iter(await undrop(statement, context))
@@ -117,10 +136,14 @@ async def _execute(statement: ast.Statement, context: StatementContext) -> Serie
 def needs_post(statement: ast.Statement, context: StatementContext) -> ast.Statement | None:
     """Return the statement to quote in a warning that POST is required, or None if GET is acceptable."""
     if isinstance(statement, ast.Select):
-        return None if statement.target is None else _qualified(statement, context)
+        return None if statement.target is None else _qualified(_with_real_names(statement, context), context)
     if isinstance(statement, ast.CreateContinuousQuery):
         return with_full_names(statement, context)
     return statement if isinstance(statement, POST_ONLY) else None
+
+
+def _with_real_names(statement: ast.Select, context: StatementContext) -> ast.Select:
+    return with_real_names(context.node.metadata.state, statement, (context.database, context.policy))
 
 
 def _qualified(statement: ast.Select, context: StatementContext) -> ast.Select:
@@ -134,7 +157,14 @@ async def _delete(statement: ast.Delete | ast.DropSeries | ast.DropMeasurement, 
         if isinstance(statement, ast.DropMeasurement):
             await deleter.drop_measurement(context.database, statement.name, level)
         else:
-            await deleter.delete(context.database, statement, context.now_ns, level=level, cancelled=context.cancelled)
+            await deleter.delete(
+                context.database,
+                statement,
+                context.now_ns,
+                policy=context.deletes_from,
+                level=level,
+                cancelled=context.cancelled,
+            )
 
 
 async def _explain(statement: ast.Explain, context: StatementContext) -> SeriesRows:
@@ -142,7 +172,7 @@ async def _explain(statement: ast.Explain, context: StatementContext) -> SeriesR
     return await explain(
         context.node,
         context.services.reader,
-        _qualified(statement.statement, context),
+        _qualified(_with_real_names(statement.statement, context), context),
         context.now_ns,
         context.cancelled,
         analyze=statement.analyze,
@@ -167,12 +197,16 @@ async def _show_metadata(statement: ast.Statement, context: StatementContext) ->
         case ast_show.ShowDiagnostics(module):
             return show_diagnostics(context, module)
         case ast_show.ShowDatabases():
-            return [rows_of(_visible_databases(state, context.user))]
+            return [rows_of(show_databases.show_databases(context))]
+        case ast_show.ShowBuckets():
+            return [rows_of(show_databases.show_buckets(context))]
+        case ast_show.ShowTokens():
+            return [tokens.show_tokens(context)]
         case ast_show.ShowOptions():
-            names = [str(name) for (name,) in _visible_databases(state, context.user).rows]
+            names = show_databases.visible_databases(state, context.user)
             return [rows_of(show_tables.show_options(state, names))]
         case ast_show.ShowRetentionPolicies(database):
-            return [rows_of(show_tables.show_retention_policies(state, context.database_or(database)))]
+            return [rows_of(show_databases.show_retention_policies(context, context.database_or(database)))]
         case ast_show.ShowServers():
             return [rows_of(table) for table in show_tables.show_servers(state)]
         case ast_show.ShowShards():
@@ -208,15 +242,6 @@ def _without_passwords(subscriptions: show_tables.Table) -> show_tables.Table:
         return [redact(url).replace(REDACTED, "REDACTED") for url in cell] if isinstance(cell, list) else cell
 
     return subscriptions._replace(rows=[tuple(map(shown, row)) for row in subscriptions.rows])
-
-
-def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
-    """Return the databases visible to a user. Non-administrators see only those on which they have a privilege."""
-    table = show_tables.show_databases(state)
-    if user is None or is_administrator(state, user):
-        return table
-    known = state.users.get(user)
-    return table._replace(rows=[row for row in table.rows if known and known.privileges.get(str(row[0]))])
 
 
 def statement_keywords(statement: ast.Statement) -> str:

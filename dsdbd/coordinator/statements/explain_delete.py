@@ -31,6 +31,9 @@ async def explain_delete(statement: ast.Delete | ast.DropSeries, context: Statem
     state = context.node.metadata.state
     database = lookups.database(state, context.database_or(None))
     policies = lookups.policies_with_dropped(state, database)
+    if context.deletes_from is not None:
+        only = lookups.policy(state, database.name, context.deletes_from).name
+        policies = [one for one in policies if one.name == only]
     targets = DeleteTargets(context.services.reader, database, context.cancelled)
     for policy, deletions in await targets.find(policies, statement, context.now_ns):
         add_tombstones({}, policy, deletions, context.now_ns)  # checks the limits of the real delete

@@ -182,6 +182,8 @@ class BackupRoutes:
                 log_operation(request, "restore", database=wanted.new_database or database.name, name=database.name)
             for user in wanted.users:
                 log_operation(request, "restore user", name=user.name)
+            for token in wanted.access.tokens if wanted.access else ():
+                log_operation(request, "restore token", name=token.name)
             prepared = await self._restore.prepare(wanted)
         await propagate_metadata(self._node, self._detector)  # A load balancer may send the rows to another node.
         names = [wanted.new_database or one.name for one in wanted.databases]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from dsdbd.errors import DSDBError, Forbidden, RequestError
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import buckets, lookups
 from dsdbd.meta.state.rewrites import describe, ended_since, rewrites_since
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.meta.metadata import Metadata
+    from dsdbd.meta.state import Rewrite
 
 _BARRIER_TIMEOUT_S = 2.0
 _CLI_AGENT = "dsdb/"
@@ -35,7 +36,8 @@ class RewritesHandler:
         await self._catch_up.catch_up()
         user = await self._auth.user_of(request, {})
         database, policy, measurement = (request.query.get(name, "") for name in ("db", "rp", "measurement"))
-        if database and not self._auth.may_read(user, database):
+        database, policy = buckets.mapped(self._metadata.state, database, policy) if policy else (database, "")
+        if database and not self._auth.may_read_part(user, database):
             raise Forbidden(
                 f'permission denied for database "{database}": it was dropped, or the user does not have the READ '
                 "privilege"
@@ -52,7 +54,7 @@ class RewritesHandler:
         found = [
             {"kind": one.kind.value, "message": describe(one)}
             for one in rewrites_since(state, since, database, policy, times)
-            if (not one.database or self._auth.may_read(user, one.database))
+            if (not one.database or self._may_see(user, one))
             # SQL accepts the name of a measurement in any case.
             and (not measurement or not one.measurements or measurement.lower() in map(str.lower, one.measurements))
         ]
@@ -60,10 +62,15 @@ class RewritesHandler:
             found += [
                 {"kind": "shards", "message": f'balancing replaced shards of retention policy "{name}" of "{place}"'}
                 for place, name in ended_since(state, since, database, policy, times)
-                if self._auth.may_read(user, place)
+                if self._auth.may_read(user, place, name)
             ]
         marker = str(state.index) if state.feature_level >= 4 else ""
         return web.json_response({"marker": marker, "rewrites": found}, headers={"Cache-Control": "no-store"})
+
+    def _may_see(self, user: str | None, rewrite: Rewrite) -> bool:
+        if rewrite.policy:
+            return self._auth.may_read(user, rewrite.database, rewrite.policy)
+        return self._auth.may_read_part(user, rewrite.database)
 
 
 def _integer(request: web.Request, name: str, default: int) -> int:

@@ -9,7 +9,7 @@ import msgspec
 from dsdbd.coordinator.reads.read_options import READ_PARAMETERS
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import RequestError
-from dsdbd.http.api.bucket_name import split_bucket
+from dsdbd.http.api.bucket_name import resolve_bucket
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.request_form import parameters_of
 from dsdbd.http.server.request_params import normalize_params
@@ -17,6 +17,8 @@ from dsdbd.http.server.responses import CSV, JSON
 
 if TYPE_CHECKING:
     from aiohttp import web
+
+    from dsdbd.meta.state import MetaState
 
 V3_CONTENT_TYPES = {
     "json": JSON,
@@ -39,7 +41,7 @@ class _Body(msgspec.Struct):
 _body_decoder = json_decoder(_Body)
 
 
-async def read_v3_request(request: web.Request, max_bytes: int) -> dict[str, str]:
+async def read_v3_request(request: web.Request, max_bytes: int, state: MetaState) -> dict[str, str]:
     """Return an authenticated request's parameters under the names of ``/query`` and ``/sql``. Raises DSDBError."""
     if request.method == "GET":
         given = await parameters_of(request)
@@ -51,7 +53,7 @@ async def read_v3_request(request: web.Request, max_bytes: int) -> dict[str, str
     name = given.get("format", "").lower().replace("json_lines", "jsonl") or _ACCEPTED.get(accept, "json")
     if name not in V3_CONTENT_TYPES:
         raise RequestError(f'unknown format "{name}": use {", ".join(V3_CONTENT_TYPES)}')
-    database, policy = split_bucket(given["db"]) if given.get("db") else ("", "")
+    database, policy = resolve_bucket(state, given["db"]) if given.get("db") else ("", "")
     form = {key: given[key] for key in ("q", "params", *READ_PARAMETERS) if key in given}
     # These formats cannot mark a result as partial.
     return form | {"db": database, "rp": policy, "format": name, "partial": "false"}

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from dsdbd.auth.authorizer import Authorizer
-from dsdbd.auth.credentials import BearerToken, credentials_of
+from dsdbd.auth.credentials import credentials_of
 from dsdbd.errors import DSDBError, Forbidden
 from dsdbd.http.server.responses import USER_NAME
 
@@ -34,11 +34,10 @@ class RequestAuthorizer(Authorizer):
             return None
         params = {key: form.get(key) or request.query.get(key, "") for key in ("u", "p")}
         credentials = credentials_of(params, request.headers.get("Authorization", ""))
-        if isinstance(credentials, BearerToken):
-            name = request[USER_NAME] = await self.log_in_with_token(credentials)
-            return name
-        request[USER_NAME] = credentials.name
-        return await self.log_in(credentials, request.remote or "")
+        if claimed := self.logins.name_for_log(credentials):
+            request[USER_NAME] = claimed
+        name = request[USER_NAME] = (await self.logins.account(credentials, request.remote or "")).name
+        return name
 
     async def require_admin(self, request: web.Request) -> None:
         """Raise Unauthenticated or Forbidden unless the request is from an administrator."""

@@ -295,7 +295,9 @@ class FastPathConnection(HttpConnection):
             status, size_bytes = send_error(self.link, formatted_error(client_error(error)), common)
         self._body.release()
         self._finish()
-        user = head.user if self._path.log_enabled or self._path.stats.profiles else ""
+        user = "" if self._sender == (self._address or NO_ADDRESS) else self._sender
+        if not user and (self._path.log_enabled or self._path.stats.profiles):
+            user = head.user
         self._record(head.headers, head.line.path, head.line.path_qs, user, status, size_bytes, request_id)
 
     # --- statistics and access log

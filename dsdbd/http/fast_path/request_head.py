@@ -118,9 +118,9 @@ class RequestHead(msgspec.Struct, frozen=True):
 
     @property
     def user(self) -> str:
-        """The user's name for the access log, or an empty string."""
+        """The user's name for the access log if authentication is disabled, or an empty string."""
         credentials = self.credentials
-        return credentials.name if isinstance(credentials, UserPassword) else ""
+        return credentials.name if isinstance(credentials, UserPassword) and not credentials.whole else ""
 
 
 @functools.lru_cache(MAX_CACHED)

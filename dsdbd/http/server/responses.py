@@ -10,7 +10,7 @@ import msgspec
 from aiohttp import web
 
 from dsdbd.cluster.rpc.client import ErrorBody
-from dsdbd.errors import DSDBError, SecretRejected, Unauthenticated, Unavailable, VersionBehind
+from dsdbd.errors import DSDBError, MetaRejected, SecretRejected, Unauthenticated, Unavailable, VersionBehind
 from dsdbd.http.server.request_params import normalize_params
 from dsdbd.query import encode_error_msgpack
 from dsdbd.text.typed_text import visible_in_json
@@ -41,6 +41,17 @@ _CORS_HEADERS = (
 ERROR_CODE = "X-DSDB-Error-Code"
 """The response header that carries the stable error code."""
 _FORMATTED_PATHS = frozenset(("/query", "/write", "/api/v2/write"))
+_V2_CODES = {
+    401: "unauthorized",
+    403: "forbidden",
+    404: "not found",
+    405: "method not allowed",
+    409: "conflict",
+    429: "too many requests",
+    503: "unavailable",
+    504: "unavailable",
+}
+"""InfluxDB 2.x's error codes by status. The ``influx`` command does not know its codes for 413 and 415."""
 _MAX_HEADER_BYTES = 1024
 """The maximum size of a header value. By default, nginx returns 502 if a response's headers exceed 4 KiB in total."""
 _GREGORIAN = 0x01B21DD213814000
@@ -66,10 +77,18 @@ def error_response(error: DSDBError, request: web.Request | None = None) -> web.
     if "X-DSDB-Embedded" in request.headers:
         # The embedded web UI sends cookies, so a challenge would make the browser show its own password dialog.
         response.headers.pop("WWW-Authenticate", None)
-    if request.path.startswith("/api/v2/"):  # The clients of InfluxDB 2.x show only this key.
-        document = msgspec.json.decode(error_body(error))
-        response.body = msgspec.json.encode(document | {"message": document["error"]}) + b"\n"
+    if request.path.startswith("/api/v2/"):
+        response.body, response.content_type = v2_error_body(error), JSON
     return response
+
+
+def v2_error_body(error: DSDBError) -> bytes:
+    """Encode an error for the clients of InfluxDB 2.x, which show ``message``, but only if they know its ``code``."""
+    document, status = msgspec.json.decode(error_body(error)), error.http_status
+    code = _V2_CODES.get(status, "invalid" if status < 500 else "internal error")
+    if isinstance(error, MetaRejected) and error.refusal.endswith(("_exists", "_conflict", "_taken")):
+        code = "conflict"
+    return msgspec.json.encode(document | {"code": code, "message": document["error"], "dsdb_code": error.code}) + b"\n"
 
 
 def formatted_error(

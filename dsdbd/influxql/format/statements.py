@@ -57,13 +57,31 @@ _SYNTAX: dict[type[msgspec.Struct], str] = {
     ast.DropDropped: "DROP DROPPED {dropped_id}",
     ast.DropServer: "DROP[ {role:plain}] SERVER {node_id}[ FORCE{force:flag}]",
     # users
-    ast.CreateUser: "CREATE USER {name} WITH PASSWORD {password:secret}[ WITH ALL PRIVILEGES{admin:flag}]",
+    ast.CreateUser: (
+        "CREATE USER {name} WITH PASSWORD[ HASH{is_hash:flag}] {password:secret}[ WITH ALL PRIVILEGES{admin:flag}]"
+    ),
     ast.DropUser: "DROP USER {name}",
     ast.SetPassword: "SET PASSWORD FOR {name} = {password:secret}",
     ast.Grant: "GRANT {privilege:plain} ON {database} TO {user}",
     ast.GrantAdmin: "GRANT ALL PRIVILEGES TO {user}",
     ast.Revoke: "REVOKE {privilege:plain} ON {database} FROM {user}",
     ast.RevokeAdmin: "REVOKE ALL PRIVILEGES FROM {user}",
+    # tokens and buckets
+    ast.Access: "{privilege:plain} ON[ {database}][.{policy}][ ORGANIZATION {organization:string}]",
+    ast.CreateToken: (
+        "CREATE TOKEN {name}[ DESCRIPTION {description:string}][ EXPIRES {expires_at:string}]"
+        "[ EXPIRES IN {expires_in_ns:duration}][ DISABLED{is_disabled:flag}][ GRANT {access}]"
+        "[ WITH {source:plain}][ {secret:secret}]"
+    ),
+    ast.AlterToken: "ALTER TOKEN {name} {is_disabled:switch}",
+    ast.DropToken: "DROP TOKEN {name}",
+    ast.GrantToken: "GRANT {access} TO TOKEN {name}",
+    ast.RevokeToken: "REVOKE {access} FROM TOKEN {name}",
+    ast.BucketMapping: "{database}.{policy}[ DEFAULT{is_default:flag}]",
+    ast.SetBucket: (
+        "SET BUCKET FOR {database}.{policy} = {name:bucket}[ ID {id:string}][ ORGANIZATION {organization_id:string}]"
+        "[ NAME {organization:string}][ MAPPING {mappings}]"
+    ),
     # continuous queries, subscriptions, running queries
     ast.BackfillContinuousQuery: (
         "BACKFILL CONTINUOUS QUERY {name} ON {database} FROM {start}[ TO {end}][ REMOVE ORPHANS{removes_orphans:flag}]"
@@ -84,6 +102,8 @@ _SYNTAX: dict[type[msgspec.Struct], str] = {
     ast_show.ShowServers: "SHOW SERVERS",
     ast_show.ShowShards: "SHOW SHARDS",
     ast_show.ShowShardGroups: "SHOW SHARD GROUPS",
+    ast_show.ShowTokens: "SHOW TOKENS",
+    ast_show.ShowBuckets: "SHOW BUCKETS",
     ast_show.ShowUsers: "SHOW USERS",
     ast_show.ShowQueries: "SHOW QUERIES",
     ast_show.ShowRepairs: "SHOW REPAIRS",
@@ -172,6 +192,8 @@ _STYLES: dict[str, Callable[[Any], str]] = {
     "options": _database_options,
     "flag": lambda _: "",
     "secret": lambda _: REDACTED,
+    "switch": lambda is_disabled: "DISABLE" if is_disabled else "ENABLE",
+    "bucket": lambda name: "OFF" if name is None else quote_string(name),
     "level": lambda level: level.upper() or "DEFAULT",
     "count": lambda count: str(count or "AUTO"),
     "size": lambda size_bytes: size_literal(size_bytes) if size_bytes else "OFF",

@@ -37,6 +37,7 @@ from dsdbd.influxql.ast import (
     Expr,
     Grant,
     GrantAdmin,
+    GrantToken,
     KillQuery,
     Measurement,
     PolicyOptions,
@@ -46,6 +47,7 @@ from dsdbd.influxql.ast import (
     RenameTagValue,
     Revoke,
     RevokeAdmin,
+    RevokeToken,
     ServerRole,
     SetPassword,
     Source,
@@ -57,6 +59,7 @@ from dsdbd.influxql.ast import (
     called_functions,
 )
 from dsdbd.influxql.durations import format_duration
+from dsdbd.influxql.parser import tokens
 from dsdbd.influxql.parser.cursor import Cursor
 from dsdbd.influxql.parser.expressions import parse_expr
 from dsdbd.influxql.parser.select import (
@@ -148,7 +151,7 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
 
 
 def parse_alter(cursor: Cursor) -> Statement:
-    """Parse ALTER RETENTION POLICY, ALTER MEASUREMENT or ALTER DATABASE.
+    """Parse ALTER RETENTION POLICY, ALTER MEASUREMENT, ALTER DATABASE or ALTER TOKEN.
 
     If no form matches, the syntax error lists only RETENTION as the expected keyword.
     """
@@ -156,6 +159,8 @@ def parse_alter(cursor: Cursor) -> Statement:
         return _alter_database(cursor)
     if cursor.accept("MEASUREMENT"):
         return _alter_measurement(cursor)
+    if cursor.accept_word("TOKEN"):
+        return tokens.parse_alter_token(cursor)
     cursor.expect("RETENTION", "POLICY")
     return parse_alter_policy(cursor)
 
@@ -410,11 +415,12 @@ def parse_create_user(cursor: Cursor) -> CreateUser:
     """Parse a CREATE USER statement."""
     name = cursor.identifier()
     cursor.expect("WITH", "PASSWORD")
+    is_hash = cursor.accept_word("HASH")
     password = cursor.string()
     admin = cursor.accept("WITH")
     if admin:
         cursor.expect("ALL", "PRIVILEGES")
-    return CreateUser(name, password, admin)
+    return CreateUser(name, password, admin, is_hash)
 
 
 def parse_set_password(cursor: Cursor) -> SetPassword:
@@ -450,9 +456,15 @@ def _privilege_change(
         raise cursor.expected(cursor.peek(), *allowed)
     if cursor.take().kind == user_word:
         return admin(cursor.identifier())
-    database = cursor.identifier()
+    access = tokens.parse_scope(cursor, Privilege[token.kind])
     cursor.expect(user_word)
-    return kind(Privilege[token.kind], database, cursor.identifier())
+    is_keyword, at = cursor.keyword() == "TOKEN", cursor.peek().start
+    name = cursor.identifier()
+    if is_keyword and cursor.kind not in (";", "EOF"):  # A user can be named "token".
+        return (GrantToken if kind is Grant else RevokeToken)(access, cursor.identifier())
+    if access.policy or access.organization:
+        raise cursor.error_at(f"users have privileges on whole databases; for a token, use {user_word} TOKEN name", at)
+    return kind(access.privilege, access.database, name)
 
 
 # --- continuous queries, subscriptions, running queries

@@ -8,8 +8,8 @@ from typing import Final, TypeAlias, Union
 
 from dsdbd.errors import QueryParseError
 from dsdbd.influxql import ast_show as show
-from dsdbd.influxql.ast import DropDropped, DropMeasurement, DropUser, ServerRole, Statement
-from dsdbd.influxql.parser import ddl
+from dsdbd.influxql.ast import DropDropped, DropMeasurement, DropToken, DropUser, ServerRole, Statement
+from dsdbd.influxql.parser import buckets, ddl, tokens
 from dsdbd.influxql.parser import show as parser_show
 from dsdbd.influxql.parser.advice import syntax_advice
 from dsdbd.influxql.parser.cursor import PREFIX, Cursor
@@ -117,6 +117,7 @@ _STATEMENTS: Final[_KeywordTable] = {
     "SELECT": parse_select,
     "DELETE": ddl.parse_delete,
     "SHOW": {
+        "BUCKETS": _constant(show.ShowBuckets()),
         "CONTINUOUS": {"QUERIES": _constant(show.ShowContinuousQueries())},
         "DATABASES": _constant(show.ShowDatabases()),
         "DIAGNOSTICS": _with_module(show.ShowDiagnostics),
@@ -140,6 +141,7 @@ _STATEMENTS: Final[_KeywordTable] = {
             "KEYS": parser_show.parse_show_tag_keys,
             "VALUES": parser_show.parse_show_tag_values,
         },
+        "TOKENS": _constant(show.ShowTokens()),
         "USERS": _constant(show.ShowUsers()),
     },
     "CREATE": {
@@ -148,6 +150,7 @@ _STATEMENTS: Final[_KeywordTable] = {
         "USER": ddl.parse_create_user,
         "RETENTION": {"POLICY": ddl.parse_create_policy},
         "SUBSCRIPTION": ddl.parse_create_subscription,
+        "TOKEN": tokens.parse_create_token,
     },
     "DROP": {
         "CONTINUOUS": {"QUERY": ddl.parse_drop_continuous_query},
@@ -161,18 +164,19 @@ _STATEMENTS: Final[_KeywordTable] = {
         "SERVER": _drop_server(ServerRole.ANY),
         "SHARD": ddl.parse_drop_shard,
         "SUBSCRIPTION": ddl.parse_drop_subscription,
+        "TOKEN": _with_name(DropToken),
         "USER": _with_name(DropUser),
     },
     "EXPLAIN": ddl.parse_explain,
     "GRANT": ddl.parse_grant,
     "REVOKE": ddl.parse_revoke,
     "ALTER": ddl.parse_alter,
-    "SET": {"PASSWORD": {"FOR": ddl.parse_set_password}},
+    "SET": {"PASSWORD": {"FOR": ddl.parse_set_password}, "BUCKET": {"FOR": buckets.parse_set_bucket}},
     "KILL": {"QUERY": ddl.parse_kill_query},
     "UNDROP": ddl.parse_undrop,
     "BACKFILL": {"CONTINUOUS": {"QUERY": ddl.parse_backfill}},
 }
-_NOT_LISTED: Final = frozenset({"BACKFILL", "DROPPED", "OPTIONS", "UNDROP"})
+_NOT_LISTED: Final = frozenset({"BACKFILL", "BUCKET", "BUCKETS", "DROPPED", "OPTIONS", "TOKEN", "TOKENS", "UNDROP"})
 """The statement keywords added after DSDB 0.1.0.
 
 Syntax errors omit them from the list of expected keywords, because clients compare error messages.

@@ -15,6 +15,7 @@ from dsdbd.limits import REQUEST_DEDUPE_CHUNK_BYTES, REQUEST_DEDUPE_ENTRIES
 from dsdbd.meta import commands
 from dsdbd.meta.apply import (
     backups,
+    buckets,
     databases,
     downsampling,
     dropped,
@@ -27,6 +28,7 @@ from dsdbd.meta.apply import (
     schema,
     schema_changes,
     shards,
+    tokens,
     undrop,
     users,
 )
@@ -73,6 +75,8 @@ HANDLERS: dict[type, Handler] = {
     commands.RaiseReplication: databases.raise_replication,
     commands.SetDefaultRetentionPolicy: databases.set_default_retention_policy,
     commands.DropRetentionPolicy: databases.drop_retention_policy,
+    commands.SetBucket: buckets.set_bucket,
+    commands.CreateBucket: databases.create_bucket,
     commands.CreateShardGroups: shards.create_shard_groups,
     commands.PrepareSuccessor: group_ends.prepare_successor,
     commands.HoldWrites: group_ends.hold_writes,
@@ -111,6 +115,11 @@ HANDLERS: dict[type, Handler] = {
     commands.SetPrivilege: users.set_privilege,
     commands.RevokePrivilege: users.revoke_privilege,
     commands.SetAdminPrivilege: users.set_admin_privilege,
+    commands.ReplaceHash: users.replace_hash,
+    commands.CreateToken: tokens.create_token,
+    commands.SetTokenDisabled: tokens.set_token_disabled,
+    commands.ChangeTokenPrivilege: tokens.change_token_privilege,
+    commands.DropToken: tokens.drop_token,
     commands.DeclareAuthentication: users.declare_authentication,
     commands.RecordBackup: backups.record_backup,
     commands.CloseOpenJoin: open_join.close,

@@ -7,10 +7,13 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.limits import MAX_NAME_BYTES, MAX_SHARDS_PER_GROUP
+from dsdbd.meta import commands
+from dsdbd.meta.apply.buckets import require_unmapped, set_bucket
 from dsdbd.meta.apply.downsampling import with_rule
 from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
 from dsdbd.meta.apply.handler import check_name, require_database, require_policy
 from dsdbd.meta.apply.raw_points import without_parts
+from dsdbd.meta.apply.tokens import without_scopes
 from dsdbd.meta.refusals import Refusal, policy_named_by_alias, refusal
 from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPolicy, ShortenedDuration, SizeLimit
 from dsdbd.meta.state.changes import with_database, with_policy
@@ -21,6 +24,7 @@ from dsdbd.model.database_options import DatabaseOptions
 if TYPE_CHECKING:
     from dsdbd.meta.apply.handler import Applied, Context
     from dsdbd.meta.commands import (
+        CreateBucket,
         CreateDatabase,
         CreateRetentionPolicy,
         DropDatabase,
@@ -45,10 +49,32 @@ UNDROP then restores the duration from before the first change.
 def create_database(state: MetaState, command: CreateDatabase, _context: Context) -> Applied:
     """Create a database with its first retention policy, or check that the existing database matches the command."""
     created, _ = _create_database(state, command)
+    for name in created.databases[command.name].policies:
+        require_unmapped(state, command.name, name)
     changed = _with_database_options(created, command.name, command.options)
     if changed is not created and command.name in state.databases:
         raise Refusal("database_conflict", "the database exists with other options; change them with ALTER DATABASE")
     return changed, None
+
+
+def create_bucket(state: MetaState, command: CreateBucket, context: Context) -> Applied:
+    """Create a retention policy, and its database if necessary, with a bucket name."""
+    creation, naming = command.creation, command.naming
+    assert naming.bucket is not None
+    owners: set[str] = set()
+    if (existing := state.databases.get(naming.database)) is not None:
+        owners = {one.bucket.organization_id if one.bucket else "" for one in existing.policies.values()}
+        owners = owners or {existing.former_organization_id}
+    if not command.is_admin and owners - {naming.bucket.organization_id}:
+        raise Refusal("forbidden", f"only an administrator can add a bucket to the database {naming.database}")
+    if isinstance(creation, commands.CreateDatabase):
+        state, _ = create_database(state, creation, context)
+    else:
+        state, _ = create_retention_policy(state, creation, context)
+    named = require_policy(state, naming.database, naming.policy)[1].bucket
+    if named is not None and named.name != naming.bucket.name:
+        raise Refusal("bucket_exists", f'"{naming.bucket.name}" already refers to another bucket; see SHOW BUCKETS')
+    return set_bucket(state, naming, context) if named is None else (state, None)
 
 
 def update_database(state: MetaState, command: UpdateDatabase, _context: Context) -> Applied:
@@ -107,7 +133,7 @@ def drop_database(state: MetaState, command: DropDatabase, context: Context) -> 
         else user
         for name, user in state.users.items()
     }
-    state = replace(state, databases=databases, users=users)
+    state = without_scopes(replace(state, databases=databases, users=users), context.index, command.name)
     return (state if is_retained(state, command.keep_ns) else without_parts(state, command.name)), None
 
 
@@ -120,6 +146,7 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, co
     shard_ns = effective_shard_group_duration(command.shard_group_duration_ns, command.duration_ns)
     _check_durations(command.duration_ns, shard_ns)
     database = require_database(state, command.database)
+    require_unmapped(state, command.database, command.name)
     policy = _with_options(RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n), command)
     policy = with_rule(policy, command, context.now_ns)
     existing = database.policies.get(command.name)
@@ -206,7 +233,9 @@ def drop_retention_policy(state: MetaState, command: DropRetentionPolicy, contex
     if is_retained(state, command.keep_ns):
         state = retain_policy(state, context, command.keep_ns, database, policy)
     policies = {name: other for name, other in database.policies.items() if name != policy.name}
-    state = with_database(state, replace(database, policies=policies))
+    former = policy.bucket.organization_id if policy.bucket else ""
+    state = with_database(state, replace(database, policies=policies, former_organization_id=former))
+    state = without_scopes(state, context.index, database.name, policy.name)
     return (state if is_retained(state, command.keep_ns) else without_parts(state, database.name, policy.name)), None
 
 

@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from dsdbd.meta.apply.buckets import without_taken_names
 from dsdbd.meta.apply.downsampling import make_room_for_raw_points
 from dsdbd.meta.apply.dropped import overlaps, with_groups_only, with_shards
 from dsdbd.meta.apply.handler import check_name, require_database
 from dsdbd.meta.apply.raw_points import with_current_names
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
+from dsdbd.meta.apply.tokens import with_restored_scopes
 from dsdbd.meta.apply.undrop_moves import with_moves
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, name_taken, refusal
@@ -59,6 +61,7 @@ def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
         else:
             state, restored = _restore_groups(state, database, policy, entry.position, command)
     state = _with_renewed_limits(state, restored, context.now_ns)
+    state = with_restored_scopes(without_taken_names(before, state), entry, command.name)
     return with_moves(before, state, entry, context.now_ns), replace(restored, lost=lost)
 
 
@@ -93,7 +96,7 @@ def _with_owners(content: Database, state: MetaState) -> tuple[Database, tuple[i
 
 
 def _renamed_policy(database: str, policy: RetentionPolicy, name: str) -> RetentionPolicy:
-    return replace(policy, name=name, stored_as=stored_names(database, policy))
+    return replace(policy, name=name, stored_as=stored_names(database, policy), bucket=None)
 
 
 def _renamed_database(database: Database, name: str) -> Database:

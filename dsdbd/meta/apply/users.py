@@ -9,10 +9,12 @@ from msgspec.structs import replace
 from dsdbd.meta.apply.dropped import without_privileges
 from dsdbd.meta.apply.handler import require_database
 from dsdbd.meta.apply.open_join import closed
-from dsdbd.meta.refusals import refusal
+from dsdbd.meta.apply.tokens import with_import, with_token
+from dsdbd.meta.refusals import Refusal, refusal
 from dsdbd.meta.state import Privilege, User, authentication
 from dsdbd.meta.state.lookups import has_admin
 from dsdbd.meta.state.open_join import JoinPolicy
+from dsdbd.meta.state.tokens import token_of
 
 if TYPE_CHECKING:
     from dsdbd.meta.apply.handler import Applied, Context
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
         CreateUser,
         DeclareAuthentication,
         DropUser,
+        ReplaceHash,
         RevokePrivilege,
         SetAdminPrivilege,
         SetPrivilege,
@@ -34,6 +37,10 @@ def create_user(state: MetaState, command: CreateUser, _context: Context) -> App
         raise refusal("username_required")
     if command.first and state.feature_level >= 1 and has_admin(state):
         raise refusal("administrator_exists")
+    if token_of(state, command.name) is not None:
+        raise Refusal("user_exists", f"{command.name} identifies a token; choose another name for the user")
+    if command.is_import:
+        state = with_import(state, command.name, command.hash)
     existing = state.users.get(command.name)
     if existing is not None:
         if (existing.hash, existing.admin) != (command.hash, command.admin):
@@ -45,6 +52,16 @@ def create_user(state: MetaState, command: CreateUser, _context: Context) -> App
 def update_user(state: MetaState, command: UpdateUser, _context: Context) -> Applied:
     """Replace a user's password hash."""
     return _with_user(state, replace(_need_user(state, command.name), hash=command.hash)), None
+
+
+def replace_hash(state: MetaState, command: ReplaceHash, _context: Context) -> Applied:
+    """Replace an imported password hash, unless the password has changed in the meantime."""
+    user, token = state.users.get(command.user), token_of(state, command.user)
+    if user is not None and user.hash == command.previous:
+        return _with_user(state, replace(user, hash=command.hash)), None
+    if token is not None and token.hash == command.previous:
+        return with_token(state, replace(token, hash=command.hash)), None
+    return state, None
 
 
 def drop_user(state: MetaState, command: DropUser, _context: Context) -> Applied:

@@ -15,7 +15,7 @@ from dsdbd.limits import (
     MAX_SHARD_GROUPS_PER_WRITE,
     MAX_SHARDS_PER_WRITE,
 )
-from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS, DroppedKind
+from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS, DroppedKind, Privilege, tokens
 from dsdbd.meta.state.layout import cached_per_layout
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
@@ -360,12 +360,27 @@ def has_admin(state: MetaState) -> bool:
     return any(other.admin for other in state.users.values())
 
 
-def has_privilege(state: MetaState, name: str, database_name: str, wanted: Privilege) -> bool:
-    """Return True if a user has the ``wanted`` privileges on a database; administrators always do."""
+def has_privilege(
+    state: MetaState, name: str, database_name: str, wanted: Privilege, policy_name: str | None = None
+) -> bool:
+    """Return True if a user or token has the ``wanted`` privileges; administrators always do.
+
+    They are needed on the retention policy ``policy_name`` ("" for the default), or on the whole database for None.
+    """
     found = state.users.get(name)
-    if found is None:
+    if found is not None:
+        return found.admin or found.privileges.get(database_name, 0) & wanted == wanted
+    if (token := tokens.token_of(state, name)) is None:
         return False
-    return found.admin or found.privileges.get(database_name, 0) & wanted == wanted
+    named = None if policy_name is None else find_policy(state, database_name, policy_name or None)
+    return tokens.held_by(token, database_name, named) & wanted == wanted
+
+
+def may_read_part(state: MetaState, name: str, database_name: str) -> bool:
+    """Return True if a user or token may read a database, or at least one of its retention policies."""
+    owner = state.databases.get(database_name)
+    parts = (None, *(() if owner is None else owner.policies))
+    return any(has_privilege(state, name, database_name, Privilege.READ, part) for part in parts)
 
 
 def room_for_descriptions(state: MetaState, name: str) -> int:

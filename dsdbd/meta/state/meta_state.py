@@ -21,7 +21,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 11
+FEATURE_LEVEL = 12
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
@@ -39,6 +39,7 @@ Level 10 adds database options and metric descriptions, and guarantees support f
 Level 11 adds joins without a secret, and guarantees support for exact casts. It also records when a shard group ended
 early, and up to which time the sources of continuous queries were deleted. A write can allow its owners a delay
 or a deferred sync, and a retention policy can have a maximum size.
+Level 12 adds API tokens, bucket names and DBRP mappings, and guarantees support for bcrypt password hashes.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -280,6 +281,24 @@ class DownsamplingRule(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return measurement in self.exempt
 
 
+class DbrpMapping(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Further names by which InfluxDB 1.x clients reach a bucket. A default mapping needs only the database name."""
+
+    database: str
+    policy: str
+    is_default: bool = False
+
+
+class Bucket(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The names by which InfluxDB 2.x clients know a retention policy (see ``buckets``). Only ``name`` is required."""
+
+    name: str
+    id: str = ""
+    organization_id: str = ""
+    organization: str = ""
+    mappings: tuple[DbrpMapping, ...] = ()
+
+
 class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     """A retention policy: its duration, replication factor and shard groups.
 
@@ -319,6 +338,8 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     """The end of the oldest shard groups that were deleted and have left ``deleted_groups``. Needs feature level 8."""
     size_limit: SizeLimit | None = None
     """Needs feature level 11."""
+    bucket: Bucket | None = None
+    """Needs feature level 12."""
 
 
 class MissedRange(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -378,6 +399,8 @@ class Database(msgspec.Struct, frozen=True, array_like=True):
     descriptions: Descriptions = Descriptions()
     """The types, help texts and units of metrics. Needs feature level 10."""
     options: DatabaseOptions = NO_OPTIONS
+    former_organization_id: str = ""
+    """The organization of the last dropped bucket, whose users keep their privileges. Needs feature level 12."""
 
 
 class DroppedKind(enum.Enum):
@@ -419,6 +442,8 @@ class DroppedObject(msgspec.Struct, frozen=True, array_like=True):
     """The number of measurements, fields and shards in the object, used to limit the size of the metadata."""
     replaces: int = 0
     """The ID of the live shard group that is being downsampled into this object, or 0."""
+    token_privileges: dict[str, dict[str, Privilege]] = {}
+    """The privileges on a dropped database or retention policy, keyed by token name and scope."""
 
 
 class RewriteKind(enum.Enum):
@@ -473,6 +498,18 @@ class User(msgspec.Struct, frozen=True, array_like=True):
     hash: str
     admin: bool = False
     privileges: dict[str, Privilege] = {}
+
+
+class Token(msgspec.Struct, frozen=True, array_like=True):
+    """An API token. ``hash`` is opaque to the state machine, and ``privileges`` is keyed by scope (see ``tokens``)."""
+
+    name: str
+    hash: str
+    privileges: dict[str, Privilege] = {}
+    description: str = ""
+    expires_ns: int | None = None
+    is_disabled: bool = False
+    created_ns: int = 0
 
 
 class Authentication(msgspec.Struct, frozen=True, array_like=True):
@@ -580,6 +617,10 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     """Whether automatic balancing is turned on."""
     open_join: OpenJoin = OpenJoin()
     """Whether nodes may join without a secret. Needs feature level 11."""
+    tokens: dict[str, Token] = {}
+    """The API tokens by name, in order of creation. Needs feature level 12."""
+    imported_credentials: tuple[bytes, ...] = ()
+    """Digests of the latest imported users and tokens, so that a repeated import cannot undo their removal."""
 
     @property
     def nodes(self) -> tuple[Node, ...]:

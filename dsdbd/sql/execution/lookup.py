@@ -16,6 +16,7 @@ from dsdbd.sql.execution.names import (
     default_schema,
     locations_of,
     qualifiers_of,
+    readable_databases,
     stored_name,
 )
 from dsdbd.sql.protocol import Catalog, ColumnUse, FoundTable, encode_rows
@@ -82,7 +83,7 @@ class TableLookup:
 
     async def _measurement(self, location: TableLocation, written: str, use: ColumnUse | None) -> FoundTable | None:
         database, policy = location.database, location.policy
-        if not self._session.may_read(database):
+        if not self._session.may_scan(database, policy):
             raise Forbidden(
                 f'permission denied for database "{database}": user "{self._session.user}" does not have the '
                 "READ privilege"
@@ -104,13 +105,13 @@ class TableLookup:
     def catalog(self, *, with_tables: bool) -> Catalog:
         """Return the databases and users that the user may see, and optionally the tables of the session's database."""
         session, state = self._session, self._state
-        databases = [name for name in state.databases if session.may_read(name)]
+        databases = readable_databases(state, session)
         users = list(state.users) if session.is_admin else [] if session.user is None else [session.user]
         if not with_tables or session.database not in databases:
             return Catalog(databases, users)
         owner = state.databases[session.database]
         measurements = {}
-        for policy in owner.policies:
+        for policy in (one for one in owner.policies if session.may_scan(owner.name, one)):
             schema = default_schema(state, owner.name) if policy == owner.default_rp else policy
             measurements[schema] = encode_schema(self._reads.all_schemas(owner.name, policy))
         system = pa.schema(

@@ -80,10 +80,19 @@ def stored_name(written: str, names: Collection[str]) -> str | None:
     return similar[0] if similar else None
 
 
+def readable_databases(state: MetaState, session: SqlSession) -> list[str]:
+    """Return the databases that the user may read, at least in part."""
+    return [
+        name
+        for name, database in state.databases.items()
+        if session.may_read(name) or any(session.may_scan(name, policy) for policy in database.policies)
+    ]
+
+
 def _database(state: MetaState, session: SqlSession, written: str) -> str:
     if written in state.databases:
         return written
-    return stored_name(written, [name for name in state.databases if session.may_read(name)]) or ""
+    return stored_name(written, readable_databases(state, session)) or ""
 
 
 def _in_schema(state: MetaState, database: str, schema: str) -> list[TableLocation]:

@@ -117,7 +117,11 @@ async def _nodes(services: Services, _: SqlSession) -> Iterable[Row]:
 
 
 async def _shards(services: Services, session: SqlSession) -> Iterable[Row]:
-    return (row for row in shard_rows(services.node.metadata.state) if session.may_read(row["database"]))
+    return (
+        row
+        for row in shard_rows(services.node.metadata.state)
+        if session.may_scan(row["database"], row["retention_policy"])
+    )
 
 
 async def _replicas(services: Services, _: SqlSession) -> Iterable[Row]:

@@ -7,6 +7,7 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.gathering import gather
+from dsdbd.meta.state import buckets
 from dsdbd.query_tracking.query_stats import PATH, Report, redacted
 from dsdbd.query_tracking.shape_totals import merged, trimmed
 from dsdbd.sql.system_tables.definition import NS_PER_US, NUMBER, REAL, TEXT, TIME, Row, SystemTable, with_unreachable
@@ -43,9 +44,13 @@ async def _query_stats(services: Services, session: SqlSession) -> Iterable[Row]
     others = (one.tcp_addr for one in node.metadata.state.nodes if one.uuid != node.uuid)
     reports, unreachable = await gather(node.peers, others, PATH, only_user, Report)
     rows = await asyncio.to_thread(_rows, [own, *reports.values()], now_us)
-    return with_unreachable(
-        (row for row in rows if not row["database"] or session.may_read(row["database"])), unreachable
-    )
+    state = node.metadata.state
+
+    def may_see(database: str) -> bool:
+        places = buckets.places_in(state, database).values()
+        return not database or session.may_read(database) or any(session.may_scan(*place) for place in places)
+
+    return with_unreachable((row for row in rows if may_see(row["database"])), unreachable)
 
 
 def _rows(reports: list[Report], now_us: int) -> list[Row]:

@@ -280,8 +280,8 @@ def test_corrupt_snapshot_is_rejected(data):
 
 
 def test_unsupported_snapshot_format_reports_both_versions():
-    with pytest.raises(CorruptData, match="format 13, this version of dsdbd reads formats up to 12"):
-        decode_state(msgspec.msgpack.encode([13, []]))
+    with pytest.raises(CorruptData, match="format 14, this version of dsdbd reads formats up to 13"):
+        decode_state(msgspec.msgpack.encode([14, []]))
 
 
 def test_raised_feature_level_uses_newer_snapshot_format():

@@ -67,13 +67,14 @@ def nodes(shared_cluster: InProcessCluster) -> list[Node]:
 
 def code(answer: Answer) -> str:
     """Return the error code, after checking that body and header agree and that known clients react correctly."""
-    assert answer.json["code"] == answer.headers["X-DSDB-Error-Code"]
+    own = answer.json.get("dsdb_code", answer.json["code"])
+    assert own == answer.headers["X-DSDB-Error-Code"]
     expected = Reaction.REPEATS if answer.status >= 500 else Reaction.DROPS
     exempt = {name for name, statuses in REPEATS_PERMANENT_ERRORS.items() if answer.status in statuses}
     if "partial write" in answer.json["error"]:
         exempt.discard("influxdb-java")
     assert clients_that(expected, answer.status, answer.json["error"]) >= RULES.keys() - exempt, answer.json["error"]
-    return str(answer.json["code"])
+    return str(own)
 
 
 def stored(node: Node, database: str = "d") -> set[str]:

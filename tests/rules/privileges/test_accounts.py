@@ -98,7 +98,7 @@ def test_only_verified_credentials_are_known_without_hashing(node):
     async def known(services):
         auth = Authorizer(services.node)
         assert auth.known_user(right) is None
-        await auth.log_in(right, "")
+        await auth.logins.account(right, "")
         return [auth.known_user(one) for one in candidates]
 
     assert node.call(known) == [None, None, None, "reader", "writer"]

@@ -80,6 +80,7 @@ TABLE = {
         for route, rule in BELOW_BASE_URL.items()
     },
     "GET /api/v2/orgs": Rule(USERS),
+    "GET /api/v2/orgs/{id}": Rule(USERS),
     "GET /api/v2/buckets": Rule(READERS, 200, "name={db}"),
     "POST /api/v2/buckets": Rule(ADMINS, 201, "", b'{"name": "d/new"}'),
     "GET /api/v2/buckets/{bucket}": Rule(READERS),

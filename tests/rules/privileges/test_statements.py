@@ -9,7 +9,7 @@ from dsdbd.influxql import ast, parse
 from tests.rules.privileges.roles import USERS, administer, ask, login
 
 ALLOWED = {
-    "nobody reader writer owner admin": ["SHOW DATABASES", "SHOW OPTIONS", "KILL QUERY 7"],
+    "nobody reader writer owner admin": ["SHOW DATABASES", "SHOW OPTIONS", "SHOW BUCKETS", "KILL QUERY 7"],
     "reader owner admin": [
         "SELECT v FROM m",
         "EXPLAIN SELECT v FROM m",
@@ -89,6 +89,13 @@ ALLOWED = {
         "SHOW STATS",
         "SHOW SUBSCRIPTIONS",
         "SHOW USERS",
+        "CREATE TOKEN t GRANT READ ON d",
+        "ALTER TOKEN t DISABLE",
+        "GRANT READ ON d TO TOKEN t",
+        "REVOKE READ ON d FROM TOKEN t",
+        "DROP TOKEN t",
+        "SHOW TOKENS",
+        "SET BUCKET FOR d.autogen = 'b'",
         "UNDROP 3",
         "UNDROP DATABASE d",
         "UNDROP RETENTION POLICY p ON d",

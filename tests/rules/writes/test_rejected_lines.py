@@ -193,4 +193,5 @@ def test_large_unsigned_value_costs_only_that_value(cluster):
 def test_clients_of_influxdb_2_find_the_cause_in_the_key_message(cluster):
     node = cluster.add().start()
     document = request("POST", node.url("/api/v2/write", bucket="d"), b"m v=1").json
-    assert document == {"error": 'database not found: "d"', "code": "not_found", "message": 'database not found: "d"'}
+    cause = 'database not found: "d"'
+    assert document == {"error": cause, "code": "not found", "message": cause, "dsdb_code": "not_found"}

@@ -123,7 +123,7 @@ class QueryHandler:
         """Handle a request to InfluxDB 3's route, which runs one read-only statement."""
         await self._catch_up.catch_up()
         user = await self._login.without_form(request)
-        form = await read_v3_request(request, self._node.config.http.max_body_size_bytes)
+        form = await read_v3_request(request, self._node.config.http.max_body_size_bytes, self._node.metadata.state)
         client = AiohttpClient(request)
         query = await self._admit(client, form, form["q"].strip(), user, is_v3=True)
         if len(query.statements) != 1 or changes(query.statements):
@@ -175,7 +175,7 @@ class QueryHandler:
 
     def _authorize(self, query: Query) -> None:
         for statement in query.statements:
-            self._auth.authorize(query.user, statement, query.form.get("db", ""))
+            self._auth.authorize(query.user, statement, query.form.get("db", ""), query.form.get("rp", ""))
 
     async def _context(self, query: Query) -> StatementContext:
         form = query.form

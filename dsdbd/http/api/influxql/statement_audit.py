@@ -60,7 +60,11 @@ def audited(
 
 
 def _event_kind(statement: ast.Statement) -> str:
-    """Return the kind of event for a statement that can remove or restore anything, and otherwise ""."""
+    """Return the kind of event for a statement that removes or restores anything or changes a token, or else ""."""
+    if isinstance(statement, ast.AlterToken | ast.GrantToken | ast.RevokeToken):
+        return "alter_token"
+    if isinstance(statement, ast.CreateToken):
+        return "create_token"
     if isinstance(statement, UNDROPS):
         return "undrop"
     if isinstance(statement, Alteration):
@@ -80,6 +84,8 @@ def _affected_database(services: Services, statement: ast.Statement, named: str)
         case ast.DropDropped(dropped_id) | ast.Undrop(dropped_id):
             return next((one.content.name for one in services.node.metadata.state.dropped if one.id == dropped_id), "")
         case ast.DropUser() | ast.DropServer():
+            return ""
+        case ast.CreateToken() | ast.AlterToken() | ast.GrantToken() | ast.RevokeToken() | ast.DropToken():
             return ""
         case _:
             return named

@@ -24,7 +24,7 @@ from dsdbd.http.server.request_form import FORMS
 from dsdbd.http.server.responses import JSON, REALM, formatted_error
 from dsdbd.http.server.streaming import STREAMING
 from dsdbd.limits import SMALL_RESPONSE_CELLS
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import buckets, lookups
 from dsdbd.promql import exposition, response
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.vector import Vector
@@ -150,7 +150,7 @@ class QueryApi:
         label, accept = http.match_info.get("name", ""), http.headers.get("Accept", "")
         request = ApiRequest(route, endpoint, params, (database, name), user, selectors, label, accept)
         try:
-            policy = await readable_policy(self._node, self._auth, self._catch_up, user, database, name)
+            database, policy = await readable_policy(self._node, self._auth, self._catch_up, user, database, name)
         except DSDBError:
             self._stats.reject("promql", _description(request), database, user)
             raise
@@ -164,10 +164,11 @@ class QueryApi:
         prefix, _, endpoint = path.rpartition("/api/v1/")
         _, _, database, *name = prefix.split("/")
         user = self._auth.known_user(sender.credentials) if self._auth.enabled else None
-        if not self._catch_up.caught_up or not self._auth.may_read(user, database):
+        database, real_name = buckets.mapped(self._node.metadata.state, database, "".join(name))
+        if not self._catch_up.caught_up or not self._auth.may_read(user, database, real_name):
             return None
         try:
-            policy = lookups.policy(self._node.metadata.state, database, "".join(name))
+            policy = lookups.policy(self._node.metadata.state, database, real_name)
         except NotFound:
             return None
         label, selectors = "", [params["match[]"]] if "match[]" in params else []

@@ -95,7 +95,9 @@ class RemoteReadHandler:
         if not database:
             raise RequestError("database is required")
         options = await self._services.reader.cluster.begin(params, can_warn=False)
-        policy = await readable_policy(self._node, self._auth, self._catch_up, user, database, params.get("rp", ""))
+        database, policy = await readable_policy(
+            self._node, self._auth, self._catch_up, user, database, params.get("rp", "")
+        )
         options.first_index = self._node.metadata.state.index  # The measurements are chosen from this metadata.
         body = await read_body(request, self._node.config.http.max_body_size_bytes, packed="snappy")
         with self._response_budget.held() as hold:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
+from msgspec.structs import replace
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import DSDBError, Forbidden
@@ -19,6 +20,7 @@ from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.responses import error_response, header_text, request_id
 from dsdbd.limits import SMALL_RESPONSE_CELLS
+from dsdbd.meta.state import buckets
 from dsdbd.query import QueryCancelled
 from dsdbd.query_tracking.registration import log_statement
 from dsdbd.sql.interface import SqlError, SqlSession
@@ -73,7 +75,7 @@ class SqlHandler:
         """Handle a request to InfluxDB 3's route."""
         await self._prepare()
         user = await self._login.without_form(request)
-        form = await read_v3_request(request, self._node.config.http.max_body_size_bytes)
+        form = await read_v3_request(request, self._node.config.http.max_body_size_bytes, self._node.metadata.state)
         return await self._run(request, from_v3(form), user)
 
     async def _prepare(self) -> None:
@@ -87,12 +89,15 @@ class SqlHandler:
             log_statement(
                 sql_request.text, sql_request.database, user, request.remote or "-", header_text(request_id(request))
             )
+        database, policy = buckets.mapped(self._node.metadata.state, sql_request.database, sql_request.policy)
+        sql_request = replace(sql_request, database=database, policy=policy)
         if sql_request.database and sql_request.database not in self._node.metadata.state.databases:
             await self._catch_up.newer()
         if sql_request.database:
-            await self._auth.confirm_read(user, sql_request.database)
+            await self._auth.confirm_read_part(user, sql_request.database)
         session = SqlSession(
             may_read=lambda database: self._auth.may_read(user, database),
+            may_read_policy=lambda database, policy: self._auth.may_read(user, database, policy),
             database=sql_request.database,
             search_path=(sql_request.policy,) if sql_request.policy else (),
             user=user,

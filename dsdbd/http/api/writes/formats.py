@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from dsdbd.coordinator.writes.field_types import DroppedPoints
+    from dsdbd.meta.state import MetaState
     from dsdbd.model.line_protocol.parsed import LineError, Parsed
 
 
@@ -82,8 +83,9 @@ class BodyFormat:
         """Whether this format has the same body, errors and response as ``/write``."""
         return type(self) in (BodyFormat, V2Format)
 
-    def params(self, request: web.Request) -> Mapping[str, str]:
+    def params(self, request: web.Request, state: MetaState) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
+        del state
         return url_params(request)
 
     def target(self, params: Mapping[str, str]) -> Target:
@@ -132,9 +134,9 @@ class BodyFormat:
 class V2Format(BodyFormat):
     """Line protocol from InfluxDB 2.x clients, which specify a bucket instead of a database."""
 
-    def params(self, request: web.Request) -> Mapping[str, str]:
+    def params(self, request: web.Request, state: MetaState) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
-        return v2.write_params(normalize_params(request.query))
+        return v2.write_params(normalize_params(request.query), state)
 
 
 def raise_if_rejected(parsed: Parsed, dropped: list[DroppedPoints]) -> None:

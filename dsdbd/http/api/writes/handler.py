@@ -28,11 +28,12 @@ from dsdbd.http.server.request_body import GZIP_MAGIC, decompress_gzip, read_bod
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.limits import MAX_WRITE_BYTES_HELD
+from dsdbd.meta.state import buckets
 from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Mapping
 
     from aiohttp import web
 
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.server.request_stats import RequestStats
     from dsdbd.inputs.intake import Intake
+    from dsdbd.meta.state import MetaState
     from dsdbd.model.line_protocol.parsed import Parsed
 
     Stored = Callable[[Parsed, Result], None]
@@ -103,16 +105,13 @@ class WriteHandler:
     async def _store(self, request: web.Request, body_format: BodyFormat) -> web.StreamResponse:
         await self._catch_up.catch_up()
         user = await self._auth.user_of(request, {})
-        params = body_format.params(request)
-        database = params.get("db", "")
-        if not database:
-            raise RequestError("database is required")
-        databases = self._node.metadata.state.databases
-        if database not in databases and not (
-            await self._catch_up.newer(_NEWER_TIMEOUT_S) and database in self._node.metadata.state.databases
-        ):
-            raise NotFound(f'database not found: "{database}"')
-        await self._auth.authorize_write(user, database)
+        params = self._params(request, body_format)
+        if params["db"] not in self._node.metadata.state.databases:
+            if await self._catch_up.newer(_NEWER_TIMEOUT_S):
+                params = self._params(request, body_format)
+            if params["db"] not in self._node.metadata.state.databases:
+                raise NotFound(_not_found(self._node.metadata.state, params))
+        await self._auth.authorize_write(user, params["db"], params["rp"])
         target = body_format.target(params)
         with self.bodies.held() as hold:
             body = await read_body(request, self.max_body_bytes(), hold, body_format.packed)
@@ -129,6 +128,15 @@ class WriteHandler:
                 raise client_error(error) from error
             return await body_format.respond(request, target, parsed, dropped)
 
+    def _params(self, request: web.Request, body_format: BodyFormat) -> dict[str, str]:
+        """Return the parameters of a write, with the real names of its database and retention policy."""
+        state = self._node.metadata.state
+        params = body_format.params(request, state)
+        if not params.get("db"):
+            raise RequestError("database is required")
+        database, policy = buckets.mapped(state, params["db"], params.get("rp", ""))
+        return {**params, "db": database, "rp": policy}
+
     def accepted_sender(self, target: Target, head: HasCredentials, address: str, size_bytes: int) -> str | None:
         """Return the sender of a write if the fast path can accept the write without further checks.
 
@@ -138,12 +146,15 @@ class WriteHandler:
         """
         if size_bytes > self._fitting_body_bytes or size_bytes > self._node.config.http.max_body_size_bytes:
             return None
-        if not self._catch_up.caught_up or target.database not in self._node.metadata.state.databases:
+        state, place = self._node.metadata.state, (target.database, target.policy)
+        if not self._catch_up.caught_up or target.database not in state.databases:
+            return None
+        if buckets.mapped(state, *place) != place:
             return None
         if not self._auth.enabled:
             return address
         user = self._auth.known_user(head.credentials)
-        return user if user is not None and self._auth.may_write(user, target.database) else None
+        return user if user is not None and self._auth.may_write(user, *place) else None
 
     async def store(self, body: bytes, target: Target, sender: str) -> None:
         """Store the points in a line protocol body. On failure, raise the DSDBError to send to the client."""
@@ -228,3 +239,9 @@ class WriteHandler:
         lost = sum([drop.count for drop in dropped])
         self._stats.count_points(parsed.rows - lost, dropped=lost + parsed.conflict_count)
         return dropped
+
+
+def _not_found(state: MetaState, params: Mapping[str, str]) -> str:
+    if params["db"] in buckets.mappings(state):
+        return f'no DBRP mapping of "{params["db"]}" has the retention policy "{params["rp"]}"; see SHOW BUCKETS'
+    return f'database not found: "{params["db"]}"'

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from dsdbd.errors import DSDBError, NotFound, RequestError
-from dsdbd.http.api.bucket_name import split_bucket
+from dsdbd.http.api.bucket_name import resolve_bucket
 from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
 from dsdbd.http.server.base_url import url_params
 from dsdbd.http.server.responses import JSON, error_response, header_text, json_response
@@ -35,7 +35,7 @@ class OtlpFormat(BodyFormat):
     def __init__(self, state: Callable[[], MetaState]) -> None:
         self._state = state
 
-    def params(self, request: web.Request) -> Mapping[str, str]:
+    def params(self, request: web.Request, state: MetaState) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses.
 
         The path may contain the bucket, for senders that cannot add URL parameters. Traces and logs are rejected with a
@@ -47,7 +47,7 @@ class OtlpFormat(BodyFormat):
             raise NotFound(f"DSDB stores only metrics, not {unknown}: send them elsewhere, or set {variable}")
         params = url_params(request)
         if "bucket" in request.match_info:
-            database, policy = split_bucket(request.match_info["bucket"])
+            database, policy = resolve_bucket(state, request.match_info["bucket"])
             return {**params, "db": database, "rp": policy}
         if not params.get("db"):
             raise RequestError("database is required: send to /v1/metrics?db=NAME or to /otlp/NAME/v1/metrics")

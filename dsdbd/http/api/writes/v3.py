@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from dsdbd.coordinator.writes.field_types import SentPoint
 from dsdbd.errors import PartialWrite, RequestError, UnparsablePoints
-from dsdbd.http.api.bucket_name import split_bucket
+from dsdbd.http.api.bucket_name import resolve_bucket
 from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
 from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import error_response, no_content
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from dsdbd.coordinator.writes.field_types import DroppedPoints
+    from dsdbd.meta.state import MetaState
     from dsdbd.model.columns import Int64s
 
 GUESSED = "auto"
@@ -63,9 +64,9 @@ class _Request(Parsed, frozen=True):
 class V3Format(BodyFormat):
     """Line protocol from InfluxDB 3 clients, which expect an error entry for each rejected line."""
 
-    def params(self, request: web.Request) -> Mapping[str, str]:
+    def params(self, request: web.Request, state: MetaState) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
-        return write_params(normalize_params(request.query))
+        return write_params(normalize_params(request.query), state)
 
     def target(self, params: Mapping[str, str]) -> Target:
         """Return where and how to store the points, from the request's parameters. Raises RequestError."""
@@ -98,12 +99,12 @@ class V3Format(BodyFormat):
         return no_content(request)
 
 
-def write_params(params: Mapping[str, str]) -> dict[str, str]:
+def write_params(params: Mapping[str, str], state: MetaState) -> dict[str, str]:
     """Translate ``/api/v3/write_lp`` parameters into ``/write`` parameters; ``db`` may be ``database/policy``.
 
     ``no_sync`` is ignored: a successful response always means that the points are durable. Raises RequestError.
     """
-    database, policy = split_bucket(params["db"]) if params.get("db") else ("", "")
+    database, policy = resolve_bucket(state, params["db"]) if params.get("db") else ("", "")
     precision = (params.get("precision") or GUESSED).lower()
     precision = _UNITS.get(precision, precision)
     if precision != GUESSED and precision not in PRECISION_NS:

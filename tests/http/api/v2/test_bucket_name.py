@@ -6,17 +6,18 @@ import pytest
 
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.http.api.bucket_name import write_params
+from dsdbd.meta.state import MetaState
 
 
 def test_v2_write_parameters() -> None:
-    assert write_params({"bucket": "d/p", "org": "o", "precision": "ms", "rp": "ignored"}) == {
+    assert write_params({"bucket": "d/p", "org": "o", "precision": "ms", "rp": "ignored"}, MetaState()) == {
         "db": "d",
         "rp": "p",
         "precision": "ms",
         "consistency": "",
     }
-    assert write_params({"bucket": "d"})["db"] == "d"
-    assert write_params({"bucket": "d/p/q", "consistency": "all"}) == {
+    assert write_params({"bucket": "d"}, MetaState())["db"] == "d"
+    assert write_params({"bucket": "d/p/q", "consistency": "all"}, MetaState()) == {
         "db": "d",
         "rp": "p/q",
         "precision": "",
@@ -24,6 +25,6 @@ def test_v2_write_parameters() -> None:
     }
     for bucket in ("", "/p"):
         with pytest.raises(NotFound, match="bucket name"):
-            write_params({"bucket": bucket})
+            write_params({"bucket": bucket}, MetaState())
     with pytest.raises(RequestError, match="use ns, us, ms or s"):
-        write_params({"bucket": "d", "precision": "h"})
+        write_params({"bucket": "d", "precision": "h"}, MetaState())

@@ -17,6 +17,24 @@ WITHIN = "time >= 1767225600000000000 AND time < 1767312000000000000"
     [
         ("", f"DELETE WHERE {WITHIN}"),
         ('room=""', f"DELETE WHERE {WITHIN} AND false"),
+        # InfluxDB 2.9.1 deletes the same series for each of the following predicates.
+        *(
+            (f"(a = {sent})", f"DELETE WHERE {WITHIN} AND a::tag = '{meant}'")
+            for sent, meant in (
+                ("x", "x"),
+                ("007", "007"),
+                ("1.", "1"),
+                ("-1.5", "-1.5"),
+                ("5m", "5m"),
+                ("TRUE", "true"),
+            )
+        ),
+        ('a="=1"', f"DELETE WHERE {WITHIN} AND a::tag = '=1'"),
+        ("a!=1", f"DELETE WHERE {WITHIN} AND a::tag != '1' AND a::tag != ''"),
+        ('a<>""', f"DELETE WHERE {WITHIN} AND a::tag != ''"),
+        ("_measurement=a AND _measurement!=b", f"DELETE FROM a WHERE {WITHIN}"),
+        ("_measurement=a AND _measurement!=a", f"DELETE FROM a WHERE {WITHIN} AND false"),
+        ("_measurement=a AND _measurement=b", f"DELETE FROM a, b WHERE {WITHIN} AND false"),
         ('_measurement="air"', f"DELETE FROM air WHERE {WITHIN}"),
         ("_measurement='air' and room = \"a b\"", f"DELETE FROM air WHERE {WITHIN} AND room::tag = 'a b'"),
         (
@@ -33,9 +51,10 @@ def test_predicate_selects_measurement_and_tags(predicate: str, text: str) -> No
     "predicate",
     [
         'a="1" OR b="2"',
-        'a!="1"',
+        '_measurement!="a"',
         "a=~/x/",
-        "a=1",
+        "a=1+1",
+        "a=web-1",
         "a>'1'",
         "a",
         'a="1" b="2"',
@@ -43,7 +62,6 @@ def test_predicate_selects_measurement_and_tags(predicate: str, text: str) -> No
         'a="1',
         '_field="v"',
         "time='2026-01-01'",
-        '_measurement="a" AND _measurement="b"',
         "f(a)='x'",
     ],
 )
@@ -60,7 +78,6 @@ def test_unsupported_predicate_is_rejected(predicate: str) -> None:
         (DAY[0], "", "stop field in RFC3339Nano format required"),
         ("yesterday", DAY[1], 'invalid format for start field "yesterday"'),
         (DAY[1], DAY[0], "is not before"),
-        (DAY[0], DAY[0], "is not before"),
     ],
 )
 def test_valid_time_range_is_required(start: str, stop: str, reason: str) -> None:
@@ -73,3 +90,9 @@ def test_time_range_accepts_any_offset_and_is_clamped() -> None:
     assert to_text(whole) == "DELETE WHERE time >= -9223372036854775806 AND time < 9223372036854775806"
     shifted = deletion(DeleteRequest("2026-01-01T02:00:00+02:00", DAY[1]))
     assert shifted == deletion(DeleteRequest(*DAY))
+
+
+def test_equal_times_select_that_instant() -> None:
+    instant = deletion(DeleteRequest(DAY[0], "2026-01-01T02:00:00+02:00"))
+    assert to_text(instant) == "DELETE WHERE time >= 1767225600000000000 AND time <= 1767225600000000000"
+    assert " time < " in to_text(deletion(DeleteRequest(*["9999-01-01T00:00:00Z"] * 2)))

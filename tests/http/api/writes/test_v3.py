@@ -6,6 +6,7 @@ import pytest
 
 from dsdbd.errors import RequestError
 from dsdbd.http.api.writes.v3 import rejection_document, with_guessed_units, write_params
+from dsdbd.meta.state import MetaState
 from dsdbd.model.line_protocol.parsed import LineError
 from dsdbd.model.line_protocol.parser import parse_lines
 
@@ -15,7 +16,7 @@ from dsdbd.model.line_protocol.parser import parse_lines
     [("", "auto"), ("auto", "auto"), ("nanosecond", "ns"), ("Microsecond", "us"), ("millisecond", "ms"), ("s", "s")],
 )
 def test_v3_precision_names(sent: str, unit: str) -> None:
-    params = write_params({"db": "home/month", "precision": sent, "no_sync": "true"})
+    params = write_params({"db": "home/month", "precision": sent, "no_sync": "true"}, MetaState())
     assert (params["db"], params["rp"], params["precision"], params["accept_partial"]) == (
         "home",
         "month",
@@ -26,7 +27,7 @@ def test_v3_precision_names(sent: str, unit: str) -> None:
 
 def test_unknown_precision_is_rejected() -> None:
     with pytest.raises(RequestError, match="use auto, nanosecond"):
-        write_params({"db": "home", "precision": "fortnight"})
+        write_params({"db": "home", "precision": "fortnight"}, MetaState())
 
 
 def test_precision_is_inferred_from_timestamp_magnitude() -> None:
