@@ -31,6 +31,7 @@ class Program(Enum):
     TOP = "top"
     DEMO = "demo"
     NODE = "node"
+    TOKEN = "token"  # noqa: S105 - the name of a command
     IMPORT = "import"
     EXPORT = "export"
 

@@ -77,6 +77,10 @@ def _run_program(args: Sequence[str]) -> int:
         from dsdb_cli.commands.node import run_node
 
         return run_node(args[1:], os.environ)
+    if program is Program.TOKEN:
+        from dsdb_cli.commands.token import run_token
+
+        return run_token(args[1:], os.environ)
     if program is Program.IMPORT:
         # Arrow reads this variable on import. Its default allocator retains about 30 MB more than the system allocator.
         os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")

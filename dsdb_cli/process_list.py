@@ -45,7 +45,7 @@ def without_passwords(command_line: bytes) -> bytes:
 
 
 def _is_secret(flag: bytes, value: bytes) -> bool:
-    return flag in (b"password", b"source-password", b"source-header", b"source-token") or (
+    return flag in (b"password", b"source-password", b"source-header", b"source-token", b"value") or (
         flag == b"execute" and holds_secret(value.decode(errors="replace"))
     )
 

@@ -10,6 +10,7 @@ Usage of dsdb:
   dsdb doctor                 check this host and its node for problems (dsdb doctor -help)
   dsdb report FILE            collect diagnostics into an archive for a bug report (dsdb report -help)
   dsdb node command [flags]   list and manage nodes, and move shards between them (dsdb node -help)
+  dsdb token command [flags]  create, list, disable and revoke API tokens (dsdb token -help)
   dsdb import [flags] SOURCE  import from a running InfluxDB 1.x, an export or a file (dsdb import -help)
   dsdb export [flags] TARGET  export points as line protocol, Parquet or CSV (dsdb export -help)
   dsdb backup [flags] PATH    back up a running cluster to a directory (dsdb backup -help)

@@ -5,7 +5,7 @@
 _dsdb_describe() {
     case $1 in
     'dsdb')
-        operands='status top node import export demo start run config version help backup restore report doctor'
+        operands='status top node token import export demo start run config version help backup restore report doctor'
         switches='-ssl -unsafeSsl -h -help -pretty -import -compressed -version'
         values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='column json csv' [-database]='' [-execute]='' [-sql]='' [-promql]='' [-precision]='rfc3339 h m s ms u ns' [-consistency]='any one quorum all' [-path]='<path>' [-pps]='' [-config]='<path>' [-join]='' [-hostname]='' [-cluster]='<path>' [-pidfile]='<path>')
         ;;
@@ -28,6 +28,16 @@ _dsdb_describe() {
         operands=''
         switches='-ssl -unsafeSsl -h -help -dry-run -detach -yes'
         values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='text json' [-for]='')
+        ;;
+    'dsdb token')
+        operands='create list disable enable revoke'
+        switches='-ssl -unsafeSsl -h -help'
+        values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='text json' [-read]='' [-write]='' [-description]='' [-expires]='' [-value]='')
+        ;;
+    'dsdb token create' | 'dsdb token list' | 'dsdb token disable' | 'dsdb token enable' | 'dsdb token revoke')
+        operands=''
+        switches='-ssl -unsafeSsl -h -help'
+        values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='text json' [-read]='' [-write]='' [-description]='' [-expires]='' [-value]='')
         ;;
     'dsdb import')
         operands='<path>'

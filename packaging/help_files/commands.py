@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from help_text import blocks
 
 from dsdb_cli import dispatch
-from dsdb_cli.commands import demo, export_data, import_data, import_options, node, node_options, status, top
+from dsdb_cli.commands import demo, export_data, import_data, import_options, node, node_options, status, token, top
 from dsdb_cli.server.options import SERVER_FLAGS
 from dsdb_cli.shell import help_texts
 from dsdb_cli.shell.options import SHELL_FLAGS
@@ -83,7 +83,7 @@ def _summary(words: str, usage: str) -> str:
 def _command(name: str, kinds: Mapping[str, Kind], usage: str) -> Command:
     flags = _flags(kinds, usage)
     takes_paths = re.search(rf"dsdb {name} \[flags\] [A-Z]", usage) is not None
-    names = node_options.NODE_COMMANDS if name == "node" else ()
+    names = {"node": tuple(node_options.NODE_COMMANDS), "token": token.COMMANDS}.get(name, ())
     subcommands = tuple(Command(one, _summary(f"dsdb {name} {one}", usage), "", flags) for one in names)
     return Command(name, _summary(f"dsdb {name}", help_texts.USAGE), usage, flags, takes_paths, subcommands)
 
@@ -117,6 +117,7 @@ DSDB = Command(
         _command("status", SERVER_FLAGS, status.USAGE),
         _command("top", top.FLAGS, top.USAGE),
         _command("node", node_options.NODE_FLAGS, node.USAGE),
+        _command("token", token.FLAGS, token.USAGE),
         _command("import", import_options.IMPORT_FLAGS, import_data.USAGE),
         _command("export", export_data.EXPORT_FLAGS, export_data.USAGE),
         _command("demo", demo.FLAGS, demo.USAGE),

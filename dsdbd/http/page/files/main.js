@@ -15,6 +15,7 @@ const VIEWS = {
   storage: {title: "Storage", load: () => import("./reports/storage.js")},
   queries: {title: "Queries", load: () => import("./reports/queries.js")},
   events: {title: "Events", load: () => import("./reports/events.js")},
+  tokens: {title: "Tokens", load: () => import("./tokens/tokens.js")},
 };
 const HEALTH_S = 15;
 const root = document.getElementById("view");

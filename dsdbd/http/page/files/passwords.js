@@ -2,6 +2,7 @@
 
 const SECRET = new RegExp([
   /password(?!\w)|\bset\s+p\w*\s+for\b|\b(create|alter)\s+user\b/,
+  /\b(create|alter)\s+token\b|token.*\bwith\s+(value|hash)\b|dsdb_[\w-]{43}|[\w-]{86}==/,
   /:\/\/[^\s/]*@|:\/\/[^\s/:]*:(?!\d*([\s/'"]|$)).*@|subscription.*@/,
   /[?&](p|[\w.-]*(pass|pwd|token|secret|auth|api.?key|signature|credential)[\w.-]*)=/,
   /\bcreate\s+(\w+\s+){0,3}secret\b|(secret|secret_access_key|_token)\s*(=|to\b)?\s*['$]/,

@@ -124,8 +124,14 @@ export function rowsOf(result) {
 
 /** Returns the databases that the logged-in user may read. Not applicable to administrators. */
 export async function readableDatabases(signal) {
-  const grants = await rows(`SHOW GRANTS FOR ${identifier(userName())}`, {signal});
-  return grants.filter(({privilege}) => MAY_READ.includes(privilege)).map(({database}) => database);
+  try {
+    const grants = await rows(`SHOW GRANTS FOR ${identifier(userName())}`, {signal});
+    return grants.filter(({privilege}) => MAY_READ.includes(privilege)).map(({database}) => database);
+  } catch (error) {
+    if (error.status !== 403) throw error;
+    // The password was a token, which sees only what it may read.
+    return (await rows("SHOW DATABASES", {signal})).map(({name}) => name);
+  }
 }
 
 /** Returns the node's /health document, which needs no login. A failing status is returned, not thrown. */
