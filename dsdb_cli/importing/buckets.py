@@ -1,13 +1,14 @@
 """Converts the buckets of InfluxDB 2.x to databases and retention policies. This module performs no I/O.
 
-A bucket is stored where ``/api/v2/write`` looks for its name, so that writers keep working. DBRP mappings, the names
-that InfluxQL uses for buckets, decide only what the bucket name leaves open.
+A bucket is stored where ``/api/v2/write`` looks for ``database/policy``, so that writers keep working even on a cluster
+without bucket names. DBRP mappings, the names that InfluxQL uses for buckets, decide only what the name leaves open.
 """
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -15,12 +16,10 @@ from dsdb_cli.importing.options import BucketOptions
 from dsdb_cli.importing.schema import Database, Policy
 from dsdb_cli.importing.source import Note, SourceError
 from dsdb_cli.importing.tables.names import unused_name
+from dsdbd.limits import MAX_NAME_BYTES
 
 AUTOGEN = "autogen"
-OMISSIONS = Note(
-    "Not copied: InfluxDB 2's users, tokens, tasks, dashboards, alerts and Telegraf configurations, and its system "
-    "buckets _monitoring and _tasks."
-)
+_SHORTENED_BYTES = 100
 _SYSTEM_BUCKETS = ("_monitoring", "_tasks")
 
 
@@ -69,16 +68,11 @@ class Placement(NamedTuple):
     policy: str
     is_default: bool
 
-    def notes(self) -> Iterator[Note]:
-        """Yield the target of the bucket, and each name that its clients can no longer use."""
-        bucket, target = self.bucket, f'"{self.database}"."{self.policy}"'
-        name = f"{self.database}/{self.policy}" if "/" in bucket.name or not self.is_default else self.database
-        change = "" if name == bucket.name else f' Clients must use the bucket name "{name}".'
-        yield Note(f'The bucket "{bucket.name}" becomes {target}.{change}')
-        for one in (mapping for mapping in bucket.mappings if not mapping.is_virtual):
-            if one[:2] != (self.database, self.policy) or (one.is_default and not self.is_default):
-                kind = "default DBRP mapping" if one.is_default else "DBRP mapping"
-                yield Note(f'Not copied: the {kind} "{one.database}"."{one.policy}". Its clients must use {target}.')
+    def note(self, prefix: str) -> Note:
+        """Return the message that tells where the bucket is stored."""
+        name = self.bucket.name
+        change = f' Clients must use its ID or the bucket name "{prefix}{name}".' if prefix else ""
+        return Note(f'The bucket "{name}" becomes "{self.database}"."{self.policy}".{change}')
 
 
 def of_organization(source: str, buckets: Sequence[Bucket], wanted: str) -> list[Bucket]:
@@ -93,12 +87,15 @@ def of_organization(source: str, buckets: Sequence[Bucket], wanted: str) -> list
 def place_buckets(source: str, buckets: Sequence[Bucket], options: BucketOptions, selected: str) -> list[Placement]:
     """Give each bucket its own retention policy. ``selected`` is the only database that is imported, if any.
 
-    Raises SourceError if several organizations would share a database.
+    A bucket stays where an earlier import has put it, even if it has been renamed. Raises SourceError if several
+    organizations would share a database.
     """
+    earlier = _earlier_places(buckets, options)
     by_database: dict[str, list[Bucket]] = {}
     for bucket in of_organization(source, buckets, options.organization):
         if not bucket.is_system:
-            by_database.setdefault(options.prefix + bucket.database, []).append(bucket)
+            database = earlier[bucket.id][0] if bucket.id in earlier else options.prefix + bucket.database
+            by_database.setdefault(database, []).append(bucket)
     placements: list[Placement] = []
     for database, members in sorted(by_database.items()):
         organizations = {bucket.organization for bucket in members}
@@ -107,7 +104,7 @@ def place_buckets(source: str, buckets: Sequence[Bucket], options: BucketOptions
                 f'{source} has buckets for the database "{database}" in several organizations. Import each '
                 f"organization separately, with these flags: {'; '.join(_separating_flags(buckets))}"
             )
-        placements += _place(database, members)
+        placements += _place(database, members, buckets, earlier)
     return placements
 
 
@@ -133,18 +130,41 @@ def _separating_flags(buckets: Sequence[Bucket]) -> Iterator[str]:
         yield f"-source-org {shlex.quote(name)}{prefix}"
 
 
-def _place(database: str, buckets: Sequence[Bucket]) -> Iterator[Placement]:
+def _earlier_places(buckets: Sequence[Bucket], options: BucketOptions) -> dict[str, tuple[str, str]]:
+    """Return the database and retention policy of each bucket ID, unless it was imported with another prefix."""
+    names = {bucket.id: bucket.name for bucket in buckets}
+    return {
+        row["id"]: (row["database"], row["retentionPolicy"])
+        for row in options.imported()
+        if (name := names.get(row["id"]))
+        and row["database"].startswith(options.prefix)
+        and (row["name"] == options.prefix + name or not row["name"].endswith(name))
+    }
+
+
+def _place(
+    database: str, buckets: Sequence[Bucket], everything: Sequence[Bucket], earlier: Mapping[str, tuple[str, str]]
+) -> Iterator[Placement]:
     def choice_order(bucket: Bucket) -> tuple[bool, str]:
         return bucket.name != f"{bucket.database}/{_preferred_policy(bucket)}", bucket.name
 
-    def default_order(bucket: Bucket) -> tuple[bool, bool, bool, str]:
+    def default_order(bucket: Bucket) -> tuple[bool, bool, bool, bool, str]:
         is_mapped = any(one.is_default and one.database == bucket.database for one in bucket.mappings)
-        return bucket.name != bucket.database, not is_mapped, _preferred_policy(bucket) != AUTOGEN, bucket.name
+        is_new, is_named = bucket.id not in earlier, bucket.name == bucket.database
+        return is_new, not is_named, not is_mapped, _preferred_policy(bucket) != AUTOGEN, bucket.name
 
     default = min(buckets, key=default_order)
-    taken: set[str] = set()
+    taken = {policy for name, policy in earlier.values() if name == database}
     for bucket in sorted(buckets, key=choice_order):
-        policy = unused_name(_preferred_policy(bucket), taken)
+        # A retention policy would hide another bucket's name or DBRP mapping, if they are spelled alike.
+        others = [one for one in everything if one.organization == bucket.organization and one is not bucket]
+        reserved = {one.name.removeprefix(f"{bucket.database}/") for one in others if "/" in one.name}
+        reserved.update(
+            m.policy for one in others for m in one.mappings if m.database == bucket.database and not m.is_virtual
+        )
+        policy = (
+            earlier[bucket.id][1] if bucket.id in earlier else unused_name(_preferred_policy(bucket), taken | reserved)
+        )
         taken.add(policy)
         yield Placement(bucket, database, policy, bucket is default)
 
@@ -156,7 +176,10 @@ def _preferred_policy(bucket: Bucket) -> str:
 
 
 def _valid(name: str) -> str:
-    """Replace the characters that the name of a database or retention policy cannot contain."""
+    """Replace the characters that the name of a database or retention policy cannot contain, and shorten it."""
     if name in ("", ".", ".."):
         return f"_{name}"
-    return "".join(letter if letter.isprintable() and letter not in "/\\" else "_" for letter in name)
+    valid = "".join(letter if letter.isprintable() and letter not in "/\\" else "_" for letter in name).encode()
+    if len(valid) <= MAX_NAME_BYTES:
+        return valid.decode()
+    return f"{valid[:_SHORTENED_BYTES].decode(errors='ignore')}_{zlib.crc32(valid):08x}"

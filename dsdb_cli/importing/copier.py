@@ -9,6 +9,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from dsdb_cli.errors import ConnectionFailed, RequestRejected, ShellError
+from dsdb_cli.importing.access.definitions import AccessDefinitions
 from dsdb_cli.importing.database_options import ALTER_DATABASE, copy_options, options_left_on
 from dsdb_cli.importing.definitions import check_default_policy, define, run
 from dsdb_cli.importing.metrics.batches import MetricPoints
@@ -55,6 +56,7 @@ class Copier:
         self, client: Client, options: CopyOptions, saved: SavedPosition, report: Report, ledger: Ledger | None
     ) -> None:
         self._client = client
+        self._access = AccessDefinitions(client)
         self._clients = ClientPool(client)
         self._options = options
         self._saved = saved
@@ -151,6 +153,9 @@ class Copier:
         elif isinstance(item, InputProblem):
             self.progress.reject(item.rows)
             self._report.print_error(item.place, item.cause, item.text, max(1, item.rows))
+        elif item.fallback:
+            for following in self._access.define(item):
+                self._handle_item(following)
         else:
             result = (copy_options if ALTER_DATABASE.match(item.statement) else define)(self._client, item.statement)
             warning = check_default_policy(self._client, item.statement) if item.names_default else None

@@ -9,6 +9,7 @@ from typing import Any
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.source import InputProblem, Note
+from dsdb_cli.output.results import Response
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
@@ -36,6 +37,7 @@ _POLICY = re.compile(
 )
 _ANY_POLICY = re.compile(rf"\s*CREATE\s+RETENTION\s+POLICY\s+{_NAME}\s+ON\s+{_NAME}", re.IGNORECASE)
 _USER = re.compile(rf"\s*CREATE\s+USER\s+{_NAME}(?=\s+WITH\s+PASSWORD\s)", re.IGNORECASE)
+_IMPORTED = re.compile(r"(CREATE (?:TOKEN|USER) .*) WITH (?:PASSWORD )?HASH '[^']*'([^']*)")
 
 
 def define(client: Client, statement: str) -> Note | InputProblem | None:
@@ -77,7 +79,9 @@ def policy_clauses(row: Mapping[str, Any]) -> str:
 
 def without_password(statement: str) -> str:
     """Return a statement in a form that is safe to display because it contains no password."""
-    if not holds_secret(statement):
+    if imported := _IMPORTED.fullmatch(statement):
+        return imported[1] + imported[2]
+    if not holds_secret(statement) or statement.startswith("SET BUCKET FOR "):
         return statement
     user = _USER.match(statement)
     return user[0].strip() if user else "a statement with a password"
@@ -105,11 +109,16 @@ def alter_shard_duration(database: str, policy: str, duration: str) -> str:
 
 def run(client: Client, statement: str) -> str:
     """Run an idempotent statement with retries. Return the error message, or an empty string on success."""
+    return response_to(client, statement).first_error() or ""
+
+
+def response_to(client: Client, statement: str) -> Response:
+    """Run an idempotent statement with retries."""
 
     def report(error: ShellError) -> None:
         print(shown_lines(f"{error.message.splitlines()[0]}; retrying: {without_password(statement)}"), file=sys.stderr)
 
-    return retry(lambda: client.query(statement), report).first_error() or ""
+    return retry(lambda: client.query(statement), report)
 
 
 def _with_replication(client: Client, statement: str) -> str:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from dsdb_cli.errors import UsageError
 from dsdb_cli.importing.table_options import TableOptions
@@ -48,11 +49,13 @@ class BucketOptions:
         organization: The name or ID of the only organization to import.
         prefix: The text that precedes the name of each target database. ``SourceOptions.database`` includes it.
         token: The API token for a source server.
+        imported: Returns the rows of SHOW BUCKETS for the buckets that earlier imports have put in the cluster.
     """
 
     organization: str = ""
     prefix: str = ""
     token: str = field(default="", repr=False, compare=False)
+    imported: Callable[[], Sequence[Mapping[str, Any]]] = field(default=tuple, repr=False, compare=False)
 
     def reject_for(self, name: str) -> None:
         """Raise UsageError if an option is set, because the source ``name`` would ignore it."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from dsdb_cli.importing.database_options import alter_database
 from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.source import Definition, Note
-from dsdb_cli.shell.command_parser import quote_identifier
+from dsdb_cli.shell.command_parser import quote_identifier, quote_string
 from dsdbd.model.database_options import DatabaseOptions
 from dsdbd.model.timestamps import DAY_NS, HOUR_NS
 
@@ -94,11 +94,15 @@ class Database:
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user of the source. ``privileges`` maps database names to READ, WRITE or ALL."""
+    """A user of the source. ``privileges`` maps database names to READ, WRITE or ALL.
+
+    ``hash`` is the bcrypt hash of the password. Only the files of a server have it.
+    """
 
     name: str
     admin: bool = False
     privileges: dict[str, str] = field(default_factory=dict)
+    hash: str = field(default="", repr=False, compare=False)
 
 
 def is_copied(database: str) -> bool:
@@ -126,27 +130,45 @@ def define_databases(databases: Iterable[Database]) -> Iterator[Definition]:
             yield Definition(alter_database(database.name, database.options))
 
 
-def define_queries_and_users(databases: Iterable[Database], users: Iterable[User]) -> Iterator[Definition | Note]:
+def define_queries_and_users(
+    databases: Iterable[Database], users: Iterable[User], *, extends_users: bool = True
+) -> Iterator[Definition | Note]:
     """Yield the statements that create continuous queries and users, which run after all points are written.
 
-    A continuous query must not see partially imported data. Sources provide only password hashes at most, so each user
-    gets a random password until a new one is set.
+    A continuous query must not see partially imported data. A user whose password hash cannot be copied gets a random
+    password until a new one is set. With ``extends_users``, an existing user of the same name gets the privileges.
     """
     for database in databases:
         yield from map(Definition, database.continuous_queries)
-    names = []
+    without_hash = []
     for user in users:
-        names.append(quote_identifier(user.name))
-        admin = " WITH ALL PRIVILEGES" if user.admin else ""
-        yield Definition(f"CREATE USER {names[-1]} WITH PASSWORD '{secrets.token_urlsafe(24)}'{admin}")
-        for name, privilege in user.privileges.items():
-            if is_copied(name):
-                yield Definition(f"GRANT {privilege} ON {quote_identifier(name)} TO {names[-1]}")
-    if names:
-        yield Note(
-            f"Not copied: passwords. Set new passwords (for example, SET PASSWORD FOR {names[0]} = '…') for: "
-            f"{', '.join(names)}"
+        name, admin = quote_identifier(user.name), " WITH ALL PRIVILEGES" if user.admin else ""
+        locked = Definition(f"CREATE USER {name} WITH PASSWORD '{secrets.token_urlsafe(24)}'{admin}")
+        grants = tuple(
+            Definition(f"GRANT {privilege} ON {quote_identifier(database_name)} TO {name}")
+            for database_name, privilege in user.privileges.items()
+            if is_copied(database_name)
         )
+        if not user.hash:
+            without_hash.append(name)
+            yield from (locked, *grants)
+            continue
+        # In one request, the grants are skipped if an earlier import has created the user.
+        creation = f"CREATE USER {name} WITH PASSWORD HASH {quote_string(user.hash)}{admin}"
+        yield Definition(
+            "; ".join([creation, *(one.statement for one in grants)]),
+            fallback=(locked, *grants, _lost_passwords([name])),
+            if_exists=grants if extends_users else (),
+        )
+    if without_hash:
+        yield _lost_passwords(without_hash)
+
+
+def _lost_passwords(names: Sequence[str]) -> Note:
+    return Note(
+        f"Not copied: passwords. Set new passwords (for example, SET PASSWORD FOR {names[0]} = '…') for: "
+        f"{', '.join(names)}"
+    )
 
 
 def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has_selection: bool) -> Iterator[Note]:

@@ -21,11 +21,16 @@ class Definition:
 
     ``names_default`` is true if the retention policy of ``CREATE DATABASE … WITH`` is known to be the source's default.
     ``source_options`` are the name and the options of that database, if the source lists them.
+    If the statement creates a token or a bucket name, or imports a password, then ``fallback`` is not empty. It
+    replaces the statement if the cluster is too old, the user is not an administrator, or a name is taken.
+    ``if_exists`` runs in addition if the object was created by other means than an import.
     """
 
     statement: str
     names_default: bool = field(default=False, compare=False)
     source_options: tuple[str, DatabaseOptions] | None = None
+    fallback: tuple[Definition | Note, ...] = field(default=(), compare=False)
+    if_exists: tuple[Definition, ...] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,6 @@ from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 
-from dsdb_cli.importing.buckets import OMISSIONS
 from dsdb_cli.importing.influxdb_files.directories import enclosing_directory, find_files
 from dsdb_cli.importing.influxdb_files.history import History
 from dsdb_cli.importing.influxdb_files.lines import Totals, bodies
@@ -153,7 +152,7 @@ class _Selection:
         self.all_names = sorted({*(one.name for one in listed), *(shard.database for shard in files.shards)})
         self.databases = self._databases(listed)
         self.policies = {(one.name, policy.name): policy for one in self.databases for policy in one.policies}
-        self.has_buckets = files.has_buckets
+        self.access = files.access
         self.is_partial = bool(options.database or options.retention_policy)
         self.users = files.metadata.users if files.metadata and not self.is_partial else []
         if self.is_partial and not self.policies:
@@ -229,10 +228,10 @@ class DirectorySource:
                 before += sizes[shard.target]
             yield from durations.restore()
         yield from define_queries_and_users(selection.databases, selection.users)
-        omits_users = selection.is_partial and not selection.has_buckets
+        omits_users = selection.is_partial and selection.access is None
         yield from describe_omissions(selection.databases, selection.all_names, omits_users)
-        if selection.has_buckets:
-            yield OMISSIONS
+        if selection.access is not None:
+            yield from selection.access.define(self._options)
         yield from self._final_notes()
 
     def totals(self) -> Iterator[Total]:

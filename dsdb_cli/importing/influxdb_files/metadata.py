@@ -23,7 +23,7 @@ _DEFAULT_POLICY, _POLICIES, _CONTINUOUS_QUERIES = 2, 3, 4
 _DURATION, _SHARD_DURATION, _REPLICATION, _GROUPS, _SUBSCRIPTIONS = 2, 3, 4, 5, 6
 _ID, _START, _END, _DELETED_AT, _SHARDS = 1, 2, 3, 4, 5
 _QUERY = 2
-_ADMIN, _PRIVILEGES_OF_USER = 3, 4
+_HASH, _ADMIN, _PRIVILEGES_OF_USER = 2, 3, 4
 _PRIVILEGE = 2
 
 
@@ -117,7 +117,7 @@ def _user(message: Message) -> User:
         for found in _messages(message, _PRIVILEGES_OF_USER)
         if _number(found, _PRIVILEGE) in _PRIVILEGES
     }
-    return User(_text(message, _NAME), bool(_number(message, _ADMIN)), privileges)
+    return User(_text(message, _NAME), bool(_number(message, _ADMIN)), privileges, _text(message, _HASH))
 
 
 def _read(data: bytes) -> Message:

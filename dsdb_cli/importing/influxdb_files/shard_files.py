@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, NamedTuple
 
+from dsdb_cli.importing.access.statements import ClientAccess
 from dsdb_cli.importing.influxdb_files.metadata import Metadata
 from dsdb_cli.importing.source import InputProblem, Note
 
@@ -62,10 +63,10 @@ class Remark(NamedTuple):
 class InfluxdbFiles:
     """The contents of an InfluxDB directory. ``metadata`` is None if the metadata file is missing or unreadable.
 
-    ``has_buckets`` is true for InfluxDB 2.x.
+    ``access`` is set for InfluxDB 2.x.
     """
 
     metadata: Metadata | None
     shards: tuple[ShardFiles, ...]
     remarks: tuple[Remark, ...] = ()
-    has_buckets: bool = False
+    access: ClientAccess | None = None

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS, Server
+from dsdb_cli.importing.running_server.parallel import read_jobs
 from dsdb_cli.importing.running_server.plan import STATEMENTS_PER_REQUEST, Measurement, Span
 from dsdb_cli.importing.running_server.selects import Chunk, Select, is_quotable, run_selects
 from dsdb_cli.importing.source import Total
@@ -76,17 +76,18 @@ def count_values(
         ]
     requests = max(MAX_CONCURRENT_REQUESTS, -(-len(selects) // STATEMENTS_PER_REQUEST))
     counted = [Counted() for _ in wanted]
-    with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as pool:
-        parts = [selects[start::requests] for start in range(requests)]
-        for results in pool.map(lambda part: complete_results(server, part, cuts_ns), parts):
-            for select, result in results.items():
-                group = groups[select.number]
-                if isinstance(result, str):
-                    for name in select.measurements:
-                        counted[group[name]].error = result
-                    continue
-                for series in result:
-                    _add(counted[group[series["name"]]], wanted[group[series["name"]]][0], series)
+    parts = [selects[start::requests] for start in range(requests)]
+    finished = read_jobs(parts, lambda part: iter([complete_results(server, part, cuts_ns)]), MAX_CONCURRENT_REQUESTS)
+    # The order is fixed, so that the sums of floats are reproducible.
+    for _, results in sorted((number, item) for number, item in finished if item is not None):
+        for select, result in results.items():
+            group = groups[select.number]
+            if isinstance(result, str):
+                for name in select.measurements:
+                    counted[group[name]].error = result
+                continue
+            for series in result:
+                _add(counted[group[series["name"]]], wanted[group[series["name"]]][0], series)
     return counted
 
 

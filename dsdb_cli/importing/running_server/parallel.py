@@ -5,7 +5,6 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TypeVar
 
@@ -13,6 +12,8 @@ _Job = TypeVar("_Job")
 _Item = TypeVar("_Item")
 _HELD_PER_THREAD = 2
 _POLL_S = 0.2
+_STOP_S = 0.5
+"""How long a stopped consumer waits for a job. A server may take minutes to respond, which must not delay an exit."""
 
 
 def read_jobs(
@@ -41,19 +42,21 @@ def read_jobs(
             put(number, None, error)
 
     waiting = enumerate(jobs)
-    active = 0
-    with ThreadPoolExecutor(threads, thread_name_prefix="dsdb-read") as pool:
-        try:
-            while True:
-                while active < threads and (job := next(waiting, None)) is not None:
-                    pool.submit(run, *job)
-                    active += 1
-                if not active:
-                    return
-                number, item, error = ready.get()
-                if error is not None:
-                    raise error
-                active -= item is None
-                yield number, item
-        finally:
-            stopped.set()
+    active: dict[int, threading.Thread] = {}
+    try:
+        while True:
+            while len(active) < threads and (job := next(waiting, None)) is not None:
+                active[job[0]] = threading.Thread(target=run, args=job, name="dsdb-read", daemon=True)
+                active[job[0]].start()
+            if not active:
+                return
+            number, item, error = ready.get()
+            if error is not None:
+                raise error
+            if item is None:
+                del active[number]
+            yield number, item
+    finally:
+        stopped.set()
+        for thread in active.values():
+            thread.join(_STOP_S)

@@ -8,13 +8,14 @@ original.
 from __future__ import annotations
 
 import re
+import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from dsdb_cli.importing.names import Recoded
-from dsdb_cli.importing.running_server.connection import Server
+from dsdb_cli.importing.running_server.connection import QueryFailed, Server
 from dsdb_cli.importing.running_server.plan import Span
 from dsdb_cli.importing.schema import YEAR_ONE_NS
 from dsdb_cli.server.causes import Cause, has_cause
@@ -145,7 +146,10 @@ def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int
 def _halves(server: Server, select: Select, error: str, cuts_ns: Sequence[int]) -> list[Select]:
     """Split a failed statement into two smaller ones, or return an empty list if splitting cannot help."""
     if has_cause(error, Cause.TOO_MANY_INTERVALS):
-        return _by_time(select, cuts_ns)
+        # Most of the range is usually empty. A statement without intervals finds that out without being split.
+        halves = _by_time(select, cuts_ns or [time.time_ns()])
+        used = [half for half in halves if _may_have_rows(server, replace(half, interval_ns=0))]
+        return used or [replace(half, interval_ns=0) for half in halves[:1]]
     is_too_large = has_cause(error, Cause.QUERY_TOO_LARGE)
     if len(select.measurements) > 1:
         middle = len(select.measurements) // 2
@@ -156,6 +160,13 @@ def _halves(server: Server, select: Select, error: str, cuts_ns: Sequence[int]) 
     if is_too_large:
         return _by_series(server, select) or _by_time(select, cuts_ns)
     return _by_series(server, select) if has_cause(error, Cause.TOO_MANY_SERIES) else []
+
+
+def _may_have_rows(server: Server, select: Select) -> bool:
+    try:
+        return bool(server.show(select.text))
+    except QueryFailed:
+        return True
 
 
 def _by_time(select: Select, cuts_ns: Sequence[int]) -> list[Select]:

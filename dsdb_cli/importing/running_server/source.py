@@ -38,6 +38,7 @@ from dsdb_cli.importing.schema import (
 )
 from dsdb_cli.importing.source import InputProblem, Item, Note, Points, SourceError, Total
 from dsdb_cli.output.table import counted
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.rewrites import RewriteWatch
 from dsdbd.model.field_type import TYPES, MixedTypes
 from dsdbd.model.summary_fields import may_have_summaries
@@ -132,6 +133,7 @@ class RunningServer:
         self._watch = RewriteWatch(server.client, options.since_ns, options.to_ns + 1, _REWRITTEN)
         self._selection = options.database, options.retention_policy
         self._reported: set[InputProblem] = set()
+        self._unreadable: dict[tuple[str, str], InputProblem] = {}
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Read everything that was written until now, including points with future timestamps."""
@@ -170,6 +172,8 @@ class RunningServer:
 
         ``spans_of`` returns the time ranges to count for a measurement. They are limited to the range that is copied.
         """
+        if (database, policy.name) in self._unreadable:
+            return
         source, copied = policy.queried_as(database), self._wanted(policy)
         try:
             rows = self._server.show("SHOW MEASUREMENTS", source[0])
@@ -200,7 +204,8 @@ class RunningServer:
         databases = self._selected(listed)
         yield from define_databases(databases)
         yield Note(f"Counting the values on {self._server.url} …")
-        contents = [self._measure(database, policy) for database, policy in self._policies(databases)]
+        contents = [self._measure_or_skip(database, policy) for database, policy in self._policies(databases)]
+        yield from self._unreadable.values()
         total = sum(content.values for content in contents)
         measurements = sum(len(content.measurements) for content in contents)
         yield Note(f"{counted(total, 'value')} in {counted(measurements, 'measurement')}")
@@ -251,6 +256,20 @@ class RunningServer:
         if policy.duration_ns:
             start_ns = max(start_ns, time.time_ns() - policy.duration_ns + _EXPIRY_MARGIN_NS)
         return Span(start_ns, self._options.to_ns + 1)
+
+    def _measure_or_skip(self, database: str, policy: Policy) -> _Content:
+        """Count the values of a retention policy. A bucket that InfluxQL cannot read is recorded and left empty."""
+        try:
+            return self._measure(database, policy)
+        except QueryFailed as error:
+            if not policy.alias or has_cause(error.cause, Cause.ACCESS_DENIED):
+                raise
+            self._unreadable[database, policy.name] = InputProblem(
+                f'the bucket with the DBRP mapping "{policy.alias[0]}"."{policy.alias[1]}"',
+                f"its points are not copied, because InfluxDB rejected a query: {error.cause}. Import the output of "
+                "'influx backup' instead",
+            )
+            return _Content(database, policy, [])
 
     def _measure(self, database: str, policy: Policy) -> _Content:
         span = self._wanted(policy)

@@ -16,10 +16,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from dsdb_cli.importing.access.statements import ClientAccess
 from dsdb_cli.importing.buckets import Bucket, databases_of, place_buckets
 from dsdb_cli.importing.influxdb_files.metadata import Metadata
 from dsdb_cli.importing.influxdb_files.shard_files import Archive, InfluxdbFiles, Remark, ShardFiles
-from dsdb_cli.importing.influxdb_files.v2.catalog import Catalog, load_catalog, placement_remarks
+from dsdb_cli.importing.influxdb_files.v2.catalog import (
+    UNREADABLE_CREDENTIALS,
+    Catalog,
+    load_catalog,
+    placement_remarks,
+)
 from dsdb_cli.importing.influxdb_files.v2.manifests import Manifest, SavedBucket, read_manifest
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import InputProblem, Note, SourceError
@@ -60,7 +66,7 @@ def read_backups(path: Path, options: SourceOptions) -> InfluxdbFiles:
     copied = [one for one in placements if one.bucket.id in saved]
     if not copied:
         raise SourceError(f"{path} has no bucket to copy. Check --bucket and --org, and run 'influx backup' again.")
-    remarks += placement_remarks(copied)
+    remarks += placement_remarks(copied, options.buckets.prefix)
     shards = []
     for bucket, database, policy, _ in copied:
         for number, name in saved[bucket.id].archives.items():
@@ -70,7 +76,9 @@ def read_backups(path: Path, options: SourceOptions) -> InfluxdbFiles:
             else:
                 remarks.append(Remark(InputProblem(str(file), "this backup file is missing"), database, policy))
     shards.sort(key=lambda shard: shard.target)
-    return InfluxdbFiles(Metadata(databases_of(placements), []), tuple(shards), tuple(remarks), has_buckets=True)
+    catalog = backups[-1].catalog  # An older backup may have tokens that have been revoked.
+    access = catalog.access(placements) if catalog else ClientAccess(placements, UNREADABLE_CREDENTIALS, ())
+    return InfluxdbFiles(Metadata(databases_of(placements), []), tuple(shards), tuple(remarks), access)
 
 
 def _load(path: Path, remarks: list[Remark]) -> list[_Backup]:

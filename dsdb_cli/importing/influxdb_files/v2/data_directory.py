@@ -40,7 +40,7 @@ def read_data_directory(root: Path, options: SourceOptions) -> InfluxdbFiles:
     placements = place_buckets(str(root), list(catalog.buckets.values()), options.buckets, options.database)
     targets = {(one.bucket.id, AUTOGEN): (one.database, one.policy) for one in placements}
     found, findings = shards_below(engine, "the server's engine/wal")
-    remarks = placement_remarks(placements)
+    remarks = placement_remarks(placements, options.buckets.prefix)
     for remark in findings:
         if (target := targets.get((remark.database, remark.policy or AUTOGEN))) or not remark.database:
             remarks.append(Remark(remark.message, *target or ()))
@@ -59,4 +59,5 @@ def read_data_directory(root: Path, options: SourceOptions) -> InfluxdbFiles:
     metadata = Metadata(databases_of(placements), [])
     directories = {target: engine.joinpath("data", *names) for names, target in targets.items()}
     remarks += missing_directories(root, metadata, shards, lambda *target: directories[target])
-    return InfluxdbFiles(metadata, tuple(sorted(shards, key=lambda one: one.target)), tuple(remarks), has_buckets=True)
+    shards.sort(key=lambda one: one.target)
+    return InfluxdbFiles(metadata, tuple(shards), tuple(remarks), catalog.access(placements))

@@ -1,11 +1,12 @@
-"""Lists the buckets that a token can read, with their organizations and DBRP mappings."""
+"""Lists the buckets that a token can read, with their organizations and DBRP mappings, and the other tokens."""
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any
 
 from dsdb_cli.errors import BadResponse, RequestRejected
+from dsdb_cli.importing.access.credentials import Authorization, authorization_of
 from dsdb_cli.importing.buckets import AUTOGEN, Bucket, Dbrp, Organization
 from dsdb_cli.importing.running_server.connection import V2_LOGIN_ADVICE
 from dsdb_cli.importing.schema import Policy
@@ -27,6 +28,15 @@ def list_buckets(client: Client) -> list[Bucket]:
             return [bucket for key in sorted({one["orgID"] for one in listed}) for bucket in _buckets(own, key, listed)]
         except (LookupError, TypeError, ValueError, AttributeError) as error:
             raise BadResponse(f"{client.endpoint.url} returned an invalid list of buckets: {error!r}") from error
+
+
+def list_tokens(client: Client) -> list[Authorization]:
+    """Return the tokens that the client's token may read. InfluxDB reveals a value only if it is stored as it is."""
+    with closing(client.copy()) as own, suppress(RequestRejected, LookupError, TypeError, AttributeError):
+        records = _get(own, "authorizations")["authorizations"] or ()
+        owners = {key: _get(own, f"users/{key}", optional=True) for key in {one["userID"] for one in records}}
+        return [authorization_of(one, {key: user for key, user in owners.items() if user}) for one in records]
+    return []
 
 
 def _pages(client: Client) -> list[Any]:
@@ -63,7 +73,9 @@ def _bucket(entry: Any, organization: Organization, mappings: tuple[Dbrp, ...]) 
     duration_s = int(rule.get("everySeconds", 0))
     default_s = _HOUR_S if 0 < duration_s < 2 * _DAY_S else _DAY_S if 0 < duration_s < 180 * _DAY_S else 7 * _DAY_S
     shard_s = int(rule.get("shardGroupDurationSeconds", 0)) or default_s
-    policy = Policy(AUTOGEN, duration_s * 10**9, shard_s * 10**9, alias=mappings[0][:2] if mappings else None)
+    # With an empty name in its mapping, a query would fail or read another bucket.
+    alias = next((one[:2] for one in mappings if one.database and one.policy), None)
+    policy = Policy(AUTOGEN, duration_s * 10**9, shard_s * 10**9, alias=alias)
     return Bucket(entry["id"], entry["name"], organization, policy, mappings)
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
+from dsdb_cli.importing.access import credentials
+from dsdb_cli.importing.access.statements import ClientAccess
 from dsdb_cli.importing.buckets import (
-    OMISSIONS,
     Bucket,
     Organization,
     Placement,
@@ -17,12 +18,16 @@ from dsdb_cli.importing.buckets import (
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.connection import V2_LOGIN_ADVICE, Server
 from dsdb_cli.importing.running_server.source import RunningServer
-from dsdb_cli.importing.running_server.v2.api import list_buckets
+from dsdb_cli.importing.running_server.v2.api import list_buckets, list_tokens
 from dsdb_cli.importing.schema import Database, Policy
 from dsdb_cli.importing.source import InputProblem, Item, Note, SourceError
 from dsdb_cli.server.client import Client, Credentials
 
 _ONE_AT_A_TIME = "Import each organization with its own all-access token, or import the output of 'influx backup'"
+_OTHER_CREDENTIALS = Note(
+    "Not copied: users, v1 authorizations, and the tokens that are hashed or that this token cannot list. To copy "
+    "them, import the output of 'influx backup'; with -since set to the current time, no points are copied again."
+)
 
 
 class BucketServer(RunningServer):
@@ -33,6 +38,7 @@ class BucketServer(RunningServer):
             raise SourceError(f"{client.endpoint.url} is InfluxDB 2, which requires an API token. {V2_LOGIN_ADVICE}")
         super().__init__(Server(client.copy(Credentials(token=options.buckets.token))), options)
         self._remarks: list[Note | InputProblem] = []
+        self._access = ClientAccess((), credentials.Credentials(), ())
 
     def _databases(self) -> list[Database]:
         url, options = self._server.url, self._options
@@ -48,8 +54,13 @@ class BucketServer(RunningServer):
         self._remarks = [Note("InfluxDB lists only the buckets that the token can read. Check that none is missing.")]
         for one in placements:
             if options.database in ("", one.database) and options.retention_policy in ("", one.policy):
-                self._remarks += one.notes() if one.bucket.mappings else [_unmapped(one, buckets)]
+                self._remarks.append(
+                    one.note(options.buckets.prefix) if one.bucket.policy.alias else _unmapped(one, buckets)
+                )
         self._remarks += self._other_organizations(chosen, own)
+        self._access = ClientAccess(
+            placements, credentials.Credentials(), sorted({one.organization.id for one in listed})
+        )
         return databases_of(placements)
 
     def _organization(self, buckets: Sequence[Bucket]) -> Organization:
@@ -85,7 +96,9 @@ class BucketServer(RunningServer):
 
     def _conclusion(self, _copied: Sequence[Database], _listed: Sequence[Database], /) -> Iterator[Item]:
         yield from self._remarks
-        yield OMISSIONS
+        tokens = credentials.Credentials(list_tokens(self._server.client))
+        yield from self._access._replace(credentials=tokens).define(self._options)
+        yield _OTHER_CREDENTIALS
 
 
 def _unmapped(placement: Placement, buckets: Sequence[Bucket]) -> InputProblem:

@@ -17,7 +17,7 @@ from tests.reference.servers.influxd import Influxd
 _PAGE_BYTES = 4096
 
 
-def bolt_file(buckets: Sequence[Bucket], metadata: bytes) -> bytes:
+def bolt_file(buckets: Sequence[Bucket], metadata: bytes, more: Mapping[str, dict[str, Any]] | None = None) -> bytes:
     """Return a bolt file with inline tables, branch pages, and an outdated first header."""
     pages = bytearray()
 
@@ -53,6 +53,7 @@ def bolt_file(buckets: Sequence[Bucket], metadata: bytes) -> bytes:
         "dbrpv1": {key: {"bucketID": m[0], "database": m[1], "retention_policy": m[2]} for key, m in mappings.items()},
         "dbrpdefaultv1": {m[1]: key.encode() for key, m in mappings.items() if m[3]},
         "v1_tsm1_metadata": {"meta.db": metadata},
+        **(more or {}),
     }
     root = add(leaf({name: table(entries) for name, entries in tables.items()}))
     return header(add(leaf({})), 1) + header(root, 2) + pages

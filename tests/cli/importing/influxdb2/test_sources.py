@@ -6,6 +6,9 @@ import random
 import re
 import shlex
 import shutil
+import subprocess
+import sys
+import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -18,7 +21,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from dsdb_cli.errors import ShellError
+from dsdb_cli.errors import EXIT_INTERRUPTED, ShellError
 from dsdb_cli.importing.influxdb_files.v2.catalog import load_catalog
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.options import BucketOptions, SourceOptions
@@ -134,8 +137,11 @@ def test_buckets_are_migrated(old: Old, kind: str, run: Any, cluster: Daemon, tm
     with old.source(kind, _HOME, tmp_path / "source") as location:
         output = run(location)
     assert "8 points written" in output and "have the same values" in output
-    assert "tokens, tasks, dashboards" in output
-    assert output.count("DBRP mapping") == 1 and '"legacy"."raw". Its clients must use "my house"."autogen"' in output
+    assert "tasks, dashboards" in output and "DBRP mapping" not in output
+    assert cluster.rows("SELECT v FROM m", db="legacy") == cluster.rows('SELECT v FROM "my house"..m') != []
+    assert {tuple(row[:2]) for row in cluster.rows("SHOW BUCKETS")} == {
+        (one.name, one.id) for one in _HOME if one.number != 5
+    }
     assert {
         name: sorted((*row[:3], row[4]) for row in cluster.rows(f'SHOW RETENTION POLICIES ON "{name}"'))
         for (name,) in cluster.rows("SHOW DATABASES")
@@ -236,8 +242,51 @@ def test_a_bucket_without_a_usable_mapping_is_reported(old: Old, version: str) -
         *_, bucket_id, _, database, _, policy = shlex.split(problem)
         assert bucket_id == _SIBLING.id
         server.buckets[1] = replace(_SIBLING, mappings=((database, policy, True),))
-        assert _numbers(_read(url)) == [("my house.autogen", 1), ("old.autogen", 4)]
+        assert _numbers(_read(url)) == [("my house.autogen", 1), ("old.autogen_2", 4)]
     assert not [route for route in server.requests if "/api/v2" in route and not route.startswith("GET")]
+
+
+def test_an_unreadable_bucket_does_not_end_the_import(old: Old, run: Any) -> None:
+    with serving(StandIn(old.engine, [Bucket(9, "lost"), Bucket(10, "/odd"), _MONTH])) as url:
+        output = run(url, status=1)
+    assert "1 point written" in output and '"lost"."autogen": its points' in output and '"/odd": its points' in output
+
+
+def test_empty_centuries_are_not_searched(old: Old) -> None:
+    with serving(server := StandIn(old.engine, [replace(_MONTH, shard_s=3_600)])) as url:
+        assert _numbers(_read(url)) == [("metrics.month", 2)]
+    assert server.requests.count("POST /query") < 20
+
+
+def test_an_import_stops_on_sigterm_while_the_server_does_not_respond(old: Old, cluster: Daemon) -> None:
+    is_waiting, is_over = threading.Event(), threading.Event()
+
+    class Hanging(StandIn):
+        def answer(self, route: str, parameters: dict[str, str], authorization: str) -> tuple[int, Any]:
+            if parameters.get("q", "").startswith("SELECT"):
+                is_waiting.set()
+                is_over.wait()
+            return super().answer(route, parameters, authorization)
+
+    with serving(Hanging(old.engine, [_MONTH])) as url:
+        command = [
+            sys.executable,
+            "-m",
+            "dsdb_cli.main",
+            "import",
+            "-source-token",
+            TOKEN,
+            "-host",
+            cluster.address,
+            url,
+        ]
+        with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
+            try:
+                assert is_waiting.wait(60)
+                process.terminate()
+                assert process.wait(30) == EXIT_INTERRUPTED
+            finally:
+                is_over.set()
 
 
 def test_a_limited_token_finds_buckets_after_empty_pages(old: Old, run: Any) -> None:

@@ -89,7 +89,7 @@ def _notes(items: list[Item]) -> str:
 def test_definitions_precede_and_follow_points(data_directory: Path) -> None:
     items = _read(data_directory)
     kinds = [type(item) for item in items]
-    assert kinds == [Definition, Definition, Points, Definition, Definition, Definition, Note, Note, Note]
+    assert kinds == [Definition, Definition, Points, Definition, Definition, Note, Note]
     points = items[2]
     assert isinstance(points, Points)
     assert (points.database, points.retention_policy, points.count, points.read) == ("home", "autogen", 2002, 1.0)

@@ -90,3 +90,11 @@ def test_a_query_result_without_annotations(tmp_path):
 def test_ordinary_tables_remain_ordinary(tmp_path):
     assert read_text(tmp_path, DECLARED, "-header", "2")[0][0].startswith('t m="well"')
     assert read_text(tmp_path, "#default settings\ndate|time|a,b\n2026-03-01|12:00|1.5\n")[0] == [rf"t a\,b=1.5 {AT}"]
+
+
+@pytest.mark.parametrize("types", ["", "#datatype,string,long,dateTime:RFC3339,double\r\n"])
+def test_an_error_table_is_reported(tmp_path, types):
+    rows = f"{types},result,table,_time,v\r\n,,0,{AT},4\r\n\r\n"
+    error = "#datatype,string,string\r\n" * bool(types) + ',error,reference\r\n,"memory limit, 5 MB",\r\n\r\n'
+    with pytest.raises(SourceError, match="ended the query with an error: memory limit, 5 MB"):
+        read_text(tmp_path, rows + error)

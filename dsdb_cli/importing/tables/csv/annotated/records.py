@@ -16,6 +16,8 @@ from dsdb_cli.importing.text_input import text_chunks
 from dsdb_cli.output.chunk_file import ChunkFile
 
 _BATCH_ROWS = 20_000
+ERROR_HEADER = ["", "error", "reference"]
+"""The header of the table that InfluxDB appends to a result if the query fails."""
 
 
 @dataclass(slots=True)
@@ -38,6 +40,15 @@ def numbered_rows(lines: Iterable[str], delimiter: str = "") -> Iterator[tuple[i
     return ((reader.line_num, row) for row in reader if any(row))
 
 
+def failed_query(place: str, row: list[str]) -> SourceError:
+    """Return the error for a file that ends in an error table, given the row of that table."""
+    return SourceError(
+        f"{place}: the file is incomplete, because InfluxDB ended the query with an error: "
+        f"{''.join(row[1:2]) or 'no message'}. Export the data again. To import only the rows before the error, remove "
+        "the last table from the file."
+    )
+
+
 def batches(path: Path, encoding: str, delimiter: str) -> Iterator[Batch]:
     """Yield the data rows of a file. Raise SourceError if it is not valid CSV."""
     state, batch, line, share = _State(), None, 0, 0.0
@@ -50,7 +61,10 @@ def batches(path: Path, encoding: str, delimiter: str) -> Iterator[Batch]:
 
     with io.TextIOWrapper(io.BufferedReader(ChunkFile(chunks())), encoding, "replace", newline="") as text:
         try:
-            for line, row in numbered_rows(text, delimiter):
+            rows = numbered_rows(text, delimiter)
+            for line, row in rows:
+                if row == ERROR_HEADER:
+                    raise failed_query(f"{path}:{line}", next(rows, (0, []))[1])
                 is_data = state.is_data(row, f"{path}:{line}")
                 if batch and (not is_data or len(batch.rows) >= _BATCH_ROWS):
                     yield replace(batch, share=share)

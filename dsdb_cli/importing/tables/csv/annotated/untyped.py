@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import csv
+import io
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -13,7 +16,10 @@ from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import to_numpy
 from dsdb_cli.importing.tables.cells.blocks import Block
 from dsdb_cli.importing.tables.csv.annotated.columns import QUERY_COLUMNS
+from dsdb_cli.importing.tables.csv.annotated.records import ERROR_HEADER, failed_query
 from dsdb_cli.importing.tables.csv.reader import CsvReader, CsvText
+
+_ERROR_TABLE = re.compile(rf"^{','.join(ERROR_HEADER)}\r?\n".encode(), re.MULTILINE)
 
 
 class QueryReader(CsvReader):
@@ -22,6 +28,15 @@ class QueryReader(CsvReader):
     def __init__(self, file: CsvText, options: TableOptions) -> None:
         super().__init__(file, options)
         self.layout = replace(self.layout, flags={**self.layout.flags, "header": ""})  # -header means a plain table.
+        self.chunks = self._checked_chunks
+
+    def _checked_chunks(self) -> Iterator[tuple[bytes, float]]:
+        chunks = self._file.chunks()
+        for chunk, share in chunks:
+            if found := _ERROR_TABLE.search(chunk):
+                rest = (chunk[found.end() :] + next(chunks, (b"", 0.0))[0]).decode(errors="replace")
+                raise failed_query(str(self.path), next(csv.reader(io.StringIO(rest, newline="")), []))
+            yield chunk, share
 
     def description(self) -> list[str]:
         """Return a phrase that names the format."""

@@ -1,0 +1,48 @@
+"""Puts the statements that follow the points of InfluxDB 2.x in order. Performs no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from dsdb_cli.importing.access.bucket_names import define_buckets
+from dsdb_cli.importing.access.credentials import Credentials, define_tokens, users_of
+from dsdb_cli.importing.buckets import Placement
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.schema import User, define_queries_and_users
+from dsdb_cli.importing.source import Definition, Note
+
+_OMISSIONS = Note(
+    "Not copied: InfluxDB 2's tasks, dashboards, alerts and Telegraf configurations, and its system buckets "
+    "_monitoring and _tasks."
+)
+_PARTIAL = Note("Not copied: tokens and users, because only a part of the source is selected.")
+
+
+class ClientAccess(NamedTuple):
+    """The buckets of a source, its credentials or a message about their absence, and all its organizations."""
+
+    placements: Sequence[Placement]
+    credentials: Credentials | Note
+    organization_ids: Sequence[str]
+
+    def define(self, options: SourceOptions) -> Iterator[Definition | Note]:
+        """Yield the statements for the selected part of the source, and what they omit."""
+        chosen = [
+            one
+            for one in self.placements
+            if options.database in ("", one.database) and options.retention_policy in ("", one.policy)
+        ]
+        yield from define_buckets(chosen, self.placements, options.buckets.prefix)
+        if options.database or options.retention_policy:
+            yield _PARTIAL
+        elif isinstance(self.credentials, Note):
+            yield self.credentials
+        else:
+            yield from define_tokens(self.credentials.authorizations, chosen, self.organization_ids)
+            users = list(users_of(self.credentials.members, chosen))
+            yield from (one for one in users if isinstance(one, Note))
+            yield from define_queries_and_users(
+                (), (one for one in users if isinstance(one, User)), extends_users=False
+            )
+        yield _OMISSIONS

@@ -1,0 +1,187 @@
+"""Imported tokens and passwords keep working, and never allow more than they did in InfluxDB."""
+
+import base64
+import hashlib
+import json
+
+import bcrypt
+import pytest
+
+from tests.cli.importing.influxdb2.files import bolt_file, write_backup
+from tests.cli.importing.influxdb2.stand_in import ORGANIZATIONS, TOKEN, Bucket, StandIn, serving
+from tests.live.daemons import Daemon, request
+from tests.reference.servers.influxd import influxd
+
+pytestmark = [pytest.mark.slow, pytest.mark.debian]
+
+HOME, LAB = ORGANIZATIONS.values()
+BUCKETS = [Bucket(1, "house"), Bucket(2, "house/year"), Bucket(3, "bench", "the lab")]
+ROOT = ("-username", "root", "-password", "rootword")
+BCRYPT = bcrypt.hashpw(b"old password", b"$2a$04$" + b"." * 22)
+USERS = {
+    name: {"id": name, "name": name, "status": "inactive" if name == "left" else "active"}
+    for name in ("boss", "eve", "left")
+}
+
+
+def permissions(actions, resource="buckets", **where):
+    return [{"action": action, "resource": {"type": resource, **where}} for action in actions.split()]
+
+
+YEAR = {"id": BUCKETS[1].id, "orgID": HOME}
+# Each token has its permissions, its other properties, and what it may read, write and delete in each bucket.
+TOKENS = {
+    "operator": (permissions("read write") + permissions("read write", "tasks"), {}, "rwd rwd rwd"),
+    "all-access": (permissions("read write", orgID=HOME), {}, "rwd rwd ---"),
+    "writer": (permissions("write", **YEAR), {}, "--- -w- ---"),
+    "reader": (permissions("read", **YEAR), {}, "--- r-- ---"),
+    "mixed": (permissions("read", orgID=HOME) + permissions("write", **YEAR), {}, "r-- rwd ---"),
+    "dashboards": (permissions("read write", "dashboards", orgID=HOME), {}, "--- --- ---"),
+    "deleted-bucket": (permissions("read write", id="f" * 16, orgID=HOME), {}, "--- --- ---"),
+    "inactive": (permissions("read write"), {"status": "inactive"}, "--- --- ---"),
+    "inactive-user": (permissions("read write"), {"userID": "left"}, "--- --- ---"),
+}
+
+
+def record(name, granted, more, is_hashed=False):
+    digest = base64.urlsafe_b64encode(hashlib.sha256(f"{name}-value".encode()).digest()).decode()
+    secret = {"hashedToken": f"$influxdb2-sha256${digest}"} if is_hashed else {"token": f"{name}-value"}
+    common = {"id": name, "status": "active", "description": "it's\nmine", "orgID": HOME, "userID": "boss"}
+    return common | secret | {"permissions": granted} | more
+
+
+def access(node, **login):
+    span = json.dumps(dict.fromkeys(("start", "stop"), "2001-01-01T00:00:00Z")).encode()
+
+    def letters(bucket):
+        database, _, policy = bucket.name.partition("/")
+        answers = {
+            "r": node.get("/query", q="SELECT v FROM m", db=database, rp=policy, **login),
+            "w": request("POST", node.url("/api/v2/write", bucket=bucket.id, **login), b"w v=1"),
+            "d": request("POST", node.url("/api/v2/delete", bucket=bucket.name, **login), span),
+        }
+        return "".join(letter if answer.status < 300 else "-" for letter, answer in answers.items())
+
+    return " ".join(map(letters, BUCKETS))
+
+
+@pytest.fixture(scope="module")
+def engine(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("engine")
+    with influxd(directory) as made:
+        for bucket in BUCKETS:
+            made.result(f'CREATE DATABASE "{bucket.id}"')
+            made.write(bucket.id, "m v=1 1")
+        yield made, directory
+
+
+@pytest.fixture
+def node(tmp_path):
+    made = Daemon(tmp_path / "node", settings={"http": ["auth-enabled = true"]}).start()
+    try:
+        made.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
+        yield made
+    finally:
+        made.kill()
+
+
+@pytest.fixture
+def backup(engine, tmp_path):
+    roles = [("boss", "instance", "1", "owner"), ("eve", "orgs", LAB, "member"), ("left", "orgs", HOME, "owner")]
+    keys = ("userID", "resourceType", "resourceID", "userType")
+    tables = {
+        "authorizationsv1": {name: record(name, *row[:2], len(name) % 2) for name, row in TOKENS.items()},
+        "legacy/authorizationsv1": {
+            name: record(name, permissions("write", **YEAR), {"token": name}) for name in ("v1", "unset")
+        },
+        "legacy/authorizationPasswordv1": {"v1": BCRYPT},
+        "usersv1": USERS,
+        "userspasswordv1": dict.fromkeys(USERS, BCRYPT),
+        "userresourcemappingsv1": {role[0]: dict(zip(keys, role, strict=True)) for role in roles},
+    }
+    bolt = bolt_file(BUCKETS, (engine[1] / "meta/meta.db").read_bytes(), tables)
+    write_backup(engine[0], bolt, BUCKETS, tmp_path / "backup", "gzip", 1)
+    return tmp_path / "backup"
+
+
+def imported(dsdb, node, *words):
+    done = dsdb("import", "-host", node.address, *words)
+    output = done.stdout + done.stderr
+    assert done.returncode == 0, output
+    assert not any(secret in output + node.log for secret in ("-value", "$influxdb2", BCRYPT.decode()))
+    return output
+
+
+def test_a_backup_keeps_tokens_and_passwords(dsdb, node, backup):
+    imported(dsdb, node, *ROOT, "-dry-run", backup)
+    output = imported(dsdb, node, *ROOT, backup)
+    assert {name: access(node, p=f"{name}-value") for name in TOKENS} == {name: row[2] for name, row in TOKENS.items()}
+    passwords = {
+        "v1": "--- -w- ---",
+        "unset": "--- --- ---",
+        "boss": "rwd rwd rwd",
+        "eve": "--- --- r--",
+        "left": "--- --- ---",
+    }
+    assert {name: access(node, u=name, p="old password") for name in passwords} == passwords
+    for start, end in (
+        ("Narrowed: the token writer ", "delete points"),
+        ("Narrowed: the token operator ", "other resources (tasks)"),
+        ("warning: the token writer ", "fewer than 16 characters"),
+        ("Not copied: the token dashboards ", "no permission"),
+        ("Not copied: the v1 authorization unset ", "no password"),
+        ('Not copied: the user "left"', "is inactive"),
+    ):
+        assert end in output.partition(start)[2].partition("mine")[2 * ("user" not in start)].partition("\n")[0], start
+    assert "Narrowed: the token all-access" not in output and "no effect yet" not in output
+    changes = (
+        "ALTER TOKEN reader DISABLE; DROP TOKEN writer; DROP TOKEN v1; DROP USER boss; REVOKE READ ON bench FROM eve"
+    )
+    node.rows(f"{changes}; SET BUCKET FOR bench.autogen = 'mine' ID '{BUCKETS[2].id}'", u="root", p="rootword")
+    listing = "SHOW TOKENS; SHOW USERS; SHOW GRANTS FOR eve; SHOW BUCKETS"
+    before = node.rows(listing, u="root", p="rootword")
+    again = imported(dsdb, node, *ROOT, "-since", "2100-01-01T00:00:00Z", backup)
+    assert node.rows(listing, u="root", p="rootword") == before
+    assert [again.count(text) for text in ("already exists", "Imported before", "Already the bucket")] == [1, 4, 1]
+
+
+def test_a_partial_import_copies_only_the_credentials_of_its_organization(dsdb, node, backup):
+    assert "Not copied: tokens and users" in imported(dsdb, node, *ROOT, "-database", "bench", backup)
+    assert node.rows("SHOW TOKENS", u="root", p="rootword") == []
+    node.rows("CREATE USER eve WITH PASSWORD 'somebody else'", u="root", p="rootword")
+    assert "its organization is not imported" in imported(dsdb, node, *ROOT, "-source-org", "the lab", backup)
+    assert node.rows("SHOW GRANTS FOR eve", u="root", p="rootword") == []
+    assert [row[0] for row in node.rows("SHOW TOKENS", u="root", p="rootword")] == [
+        "inactive",
+        "inactive-user",
+        "operator",
+    ]
+
+
+def test_without_authentication_the_tokens_have_no_effect_yet(dsdb, cluster, backup):
+    assert imported(dsdb, cluster, backup).count("tokens have no effect yet") == 1
+
+
+def test_a_running_server_reveals_only_plain_tokens(dsdb, engine, node):
+    records = [record("writer", *TOKENS["writer"][:2]), record("reader", TOKENS["reader"][0], {"token": ""})]
+    routes = {
+        "GET /api/v2/authorizations": (200, {"authorizations": records}),
+        "GET /api/v2/users/boss": (200, USERS["boss"]),
+    }
+    with serving(StandIn(engine[0], BUCKETS[:2], failures=routes)) as url:
+        output = imported(dsdb, node, *ROOT, "-source-token", TOKEN, url)
+    assert "Not copied: the token reader" in output and access(node, p="writer-value") == TOKENS["writer"][2]
+
+
+def test_the_users_of_influxdb_1_keep_their_passwords(dsdb, engine, node, tmp_path):
+    old, database = engine[0], BUCKETS[0].id
+    old.result(f"CREATE USER ann WITH PASSWORD 'her password'; GRANT WRITE ON \"{database}\" TO ann")
+    old.result(f"CREATE USER bob WITH PASSWORD 'old'; GRANT WRITE ON \"{database}\" TO bob")
+    node.rows("CREATE USER bob WITH PASSWORD 'new'", u="root", p="rootword")
+    old.backup(tmp_path / "portable", "-portable")
+    assert "Not copied: passwords" not in imported(dsdb, node, *ROOT, tmp_path / "portable")
+    assert [node.write("w v=1", db=database, u="ann", p=one).status for one in ("her password", "other") * 2] == [
+        204,
+        401,
+    ] * 2
+    assert [node.write("w v=1", db=database, u="bob", p=one).status for one in ("new", "old")] == [204, 401]
