@@ -87,6 +87,7 @@ nav:
           - reference/http-cluster.md
       - reference/influxql.md
       - reference/influxdb-differences.md
+      - reference/tokens.md
       - reference/sql.md
       - reference/promql.md
       - reference/downsampling.md
