@@ -105,7 +105,27 @@ def place_buckets(source: str, buckets: Sequence[Bucket], options: BucketOptions
                 f"organization separately, with these flags: {'; '.join(_separating_flags(buckets))}"
             )
         placements += _place(database, members, buckets, earlier)
+    if options.requires_login and not selected and (foreign := foreign_databases(placements, options)):
+        database, name = min(foreign.items())
+        raise SourceError(
+            f'The database "{database}" already has buckets of the organization "{name}", whose users and tokens '
+            f"would share the points of {source}. Keep them apart with -database-prefix. To merge the points "
+            "without credentials, import them with -database."
+        )
     return placements
+
+
+def foreign_databases(placements: Sequence[Placement], options: BucketOptions) -> dict[str, str]:
+    """Return the target databases that an import from another organization has used, with the name of that one."""
+    ids, owners = (
+        {one.bucket.id for one in placements},
+        {one.database: one.bucket.organization.id for one in placements},
+    )
+    return {
+        row["database"]: row["organization"] or row["organizationId"]
+        for row in options.imported()
+        if row["id"] not in ids and owners.get(row["database"]) not in (None, row["organizationId"])
+    }
 
 
 def databases_of(placements: Sequence[Placement]) -> list[Database]:

@@ -50,7 +50,8 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
     options = target.source_options()
     # If the user may not read the duration, the cluster rejects expired points instead.
     metrics = replace(options.metrics, retention_ns=functools.partial(policy_duration_ns, client, options, "duration"))
-    buckets = replace(options.buckets, imported=functools.cache(lambda: imported_buckets(client)))
+    imported = functools.cache(lambda: imported_buckets(client))
+    buckets = replace(options.buckets, imported=imported, requires_login=bool(client.credentials.header()))
     source = open_source(location, replace(options, now_ns=start.started_ns, metrics=metrics, buckets=buckets))
     return _Run(client, name, source, saved).run(start, copy, target.save_readings)
 

@@ -50,12 +50,14 @@ class BucketOptions:
         prefix: The text that precedes the name of each target database. ``SourceOptions.database`` includes it.
         token: The API token for a source server.
         imported: Returns the rows of SHOW BUCKETS for the buckets that earlier imports have put in the cluster.
+        requires_login: Whether the import logs in to the cluster.
     """
 
     organization: str = ""
     prefix: str = ""
     token: str = field(default="", repr=False, compare=False)
     imported: Callable[[], Sequence[Mapping[str, Any]]] = field(default=tuple, repr=False, compare=False)
+    requires_login: bool = field(default=False, repr=False, compare=False)
 
     def reject_for(self, name: str) -> None:
         """Raise UsageError if an option is set, because the source ``name`` would ignore it."""

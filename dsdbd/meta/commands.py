@@ -297,7 +297,7 @@ class DropRetentionPolicy(_NamedInDatabase, frozen=True):
 
 
 class SetBucket(_Command, frozen=True):
-    """Replace the bucket of a retention policy, or remove it with None. Needs feature level 12."""
+    """Set the names of a bucket, or remove them with None. Needs feature level 12."""
 
     database: str
     policy: str
@@ -547,14 +547,14 @@ class CreateUser(_Command, frozen=True):
     """Create a user; repeating the command with the same name, hash and admin flag is not an error.
 
     ``first`` means that the client sent no credentials, so the command is rejected once an administrator exists.
-    ``is_import`` needs feature level 12, and rejects a name and hash that have been imported before.
+    ``imported_hash`` is as in ``CreateToken``, and needs feature level 12.
     """
 
     name: str
     hash: str
     admin: bool = False
     first: bool = False
-    is_import: bool = False
+    imported_hash: str = ""
 
 
 class UpdateUser(_Command, frozen=True):
@@ -597,7 +597,8 @@ class CreateToken(_Command, frozen=True):
     """Create an API token. All commands for tokens need feature level 12."""
 
     token: Token
-    is_import: bool = False
+    imported_hash: str = ""
+    """The hash that an import has sent. It differs from the token's hash once that has been replaced."""
 
 
 class SetTokenDisabled(_Command, frozen=True):

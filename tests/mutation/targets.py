@@ -39,6 +39,7 @@ TARGETS = {
         "auth/authenticator.py",
         "coordinator/statements/places.py",
         "meta/apply/tokens.py",
+        "meta/apply/imports.py",
         "meta/state/tokens.py",
         "meta/state/buckets.py",
         "meta/metadata.py confirm decide _is_current",

@@ -21,18 +21,22 @@ def define_buckets(
         for original in _mappings(bucket, others):
             mapping = original._replace(database=prefix + original.database)
             owner = places.get(mapping[:2])
-            if owner is not None and owner is not one:
+            if (owner is not None and owner is not one) or not all(map(_is_expressible, mapping[:2])):
                 yield _lost_mapping(mapping, one)
             elif owner is None or (mapping.is_default and not one.is_default):
                 mappings.append(mapping)
-        statement = (
-            f"SET BUCKET FOR {_quoted(one.database, one.policy)} = {quote_string(prefix + bucket.name)} "
-            f"ID {quote_string(bucket.id)} ORGANIZATION {quote_string(organization.id)} "
-            f"NAME {quote_string(organization.name)}"
-        )
         lost = Note(
-            f'Not copied: the name and the ID {bucket.id} of the bucket "{bucket.name}". Its clients must use the '
+            f'Not copied: the name of the bucket "{bucket.name}" with the ID {bucket.id}. Its clients must use the '
             f'bucket name "{one.database}/{one.policy}".'
+        )
+        name = prefix + bucket.name
+        if not _is_expressible(name):
+            name = f"{one.database}/{one.policy}"
+            yield lost
+        statement = (
+            f"SET BUCKET FOR {_quoted(one.database, one.policy)} = {quote_string(name)} "
+            f"ID {quote_string(bucket.id)} ORGANIZATION {quote_string(organization.id)} "
+            f"NAME {quote_string(organization.name if _is_expressible(organization.name) else organization.id)}"
         )
         definition = Definition(statement, fallback=(lost,))
         if mappings:
@@ -61,3 +65,7 @@ def _mappings(bucket: Bucket, organization: Sequence[Bucket]) -> Iterator[Dbrp]:
 
 def _quoted(database: str, policy: str) -> str:
     return f"{quote_identifier(database)}.{quote_identifier(policy)}"
+
+
+def _is_expressible(name: str) -> bool:
+    return "\r" not in name and "\0" not in name

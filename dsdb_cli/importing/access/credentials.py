@@ -20,6 +20,7 @@ from dsdbd.limits import MAX_TOKEN_DESCRIPTION_CHARS, MIN_TOKEN_CHARS
 _BUCKET_RESOURCES = ("buckets", "instance")
 _PRIVILEGES = {frozenset({"read"}): "READ", frozenset({"write"}): "WRITE", frozenset({"read", "write"}): "ALL"}
 _LISTED_RESOURCES = 4
+_SHOWN_CHARS = 80
 
 
 class Permission(NamedTuple):
@@ -45,7 +46,7 @@ class Authorization:
     is_short: bool = False
 
     def __str__(self) -> str:
-        described = f' ("{self.description}")' if self.description else ""
+        described = f' ("{" ".join(self.description.split())[:_SHOWN_CHARS]}")' if self.description else ""
         return f"{'v1 authorization' if self.has_password else 'token'} {self.name}{described}"
 
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from dsdb_cli.importing.access.bucket_names import define_buckets
 from dsdb_cli.importing.access.credentials import Credentials, define_tokens, users_of
-from dsdb_cli.importing.buckets import Placement
+from dsdb_cli.importing.buckets import Placement, foreign_databases
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.schema import User, define_queries_and_users
 from dsdb_cli.importing.source import Definition, Note
@@ -39,6 +39,9 @@ class ClientAccess(NamedTuple):
         elif isinstance(self.credentials, Note):
             yield self.credentials
         else:
+            # Without authentication, the buckets of several organizations can be merged.
+            foreign = foreign_databases(chosen, options.buckets)
+            chosen = [one for one in chosen if one.database not in foreign]
             yield from define_tokens(self.credentials.authorizations, chosen, self.organization_ids)
             users = list(users_of(self.credentials.members, chosen))
             yield from (one for one in users if isinstance(one, Note))

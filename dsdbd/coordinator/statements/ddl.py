@@ -77,6 +77,11 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
     if isinstance(statement, ast.AlterRetentionPolicy) and statement.max_bytes:
         await _warn_of_size(statement, context)
     state = context.node.metadata.state
+    if isinstance(statement, ast.CreateDatabase) and (place := buckets.mapped(state, statement.name, ""))[1]:
+        context.cancelled.options.warning = (
+            f"requests for {statement.name} without a retention policy go to {'.'.join(place)}, because of a DBRP "
+            "mapping; see SHOW BUCKETS"
+        )
     keeps_raw_points = state.feature_level < 4 and any(one.kind is DroppedKind.RAW_POINTS for one in state.dropped)
     if keeps_raw_points and getattr(statement, "now", False):
         context.cancelled.options.warning = (

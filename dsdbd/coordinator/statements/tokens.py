@@ -28,7 +28,7 @@ _SECOND_NS = 10**9
 async def create_token(statement: ast.CreateToken, context: StatementContext) -> list[SeriesRows]:
     """Create a token. The result is the only place where a generated value ever appears."""
     secret = statement.secret or token_values.new_value()
-    stored = _HASHES.get(statement.source, token_values.hash_of_value)(secret)
+    stored = given = _HASHES.get(statement.source, token_values.hash_of_value)(secret)
     existing = context.node.metadata.state.tokens.get(statement.name)
     if existing is not None and passwords.is_same_password(stored, existing.hash):
         stored = existing.hash
@@ -38,7 +38,7 @@ async def create_token(statement: ast.CreateToken, context: StatementContext) ->
         privileges[_scope(access)] = Privilege(held | Privilege[access.privilege.name])
     expires_ns = _expiry(statement, context.now_ns)
     token = Token(statement.name, stored, privileges, statement.description, expires_ns, statement.is_disabled)
-    await context.node.metadata.propose(commands.CreateToken(token, is_import=statement.source in _HASHES))
+    await context.node.metadata.propose(commands.CreateToken(token, given if statement.source in _HASHES else ""))
     if not login_required(context.node):
         context.cancelled.options.warning = (
             "tokens have no effect yet, because authentication is disabled; create an administrator, and set "

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from dsdbd.coordinator.statements.passwords import checked_import, hash_password, verify_password
+from dsdbd.coordinator.statements.passwords import checked_import, hash_password, is_same_password, verify_password
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.meta import commands
@@ -40,8 +40,10 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
             first = context.user is None and login_required(context.node)
             if first and context.node.creates_admin:
                 raise RequestError("this node creates the first administrator from its variables; log in as that user")
-            stored = await asyncio.to_thread(checked_import if is_hash else hash_password, password)
-            return commands.CreateUser(name, stored, admin, first, is_hash)
+            if not is_hash:
+                return commands.CreateUser(name, await asyncio.to_thread(hash_password, password), admin, first)
+            stored = known.hash if known and is_same_password(password, known.hash) else checked_import(password)
+            return commands.CreateUser(name, stored, admin, first, password)
         case ast.SetPassword(name, password):
             _reject_empty_password(password)
             lookups.user(state, name)

@@ -9,21 +9,25 @@ from msgspec.structs import replace
 from dsdbd.limits import MAX_BUCKET_MAPPINGS, MAX_BUCKET_NAME_BYTES
 from dsdbd.meta.apply.handler import require_policy
 from dsdbd.meta.refusals import Refusal
-from dsdbd.meta.state import buckets
+from dsdbd.meta.state import Bucket, buckets
 from dsdbd.meta.state.changes import with_database, with_policy
 
 if TYPE_CHECKING:
     from dsdbd.meta.apply.handler import Applied, Context
     from dsdbd.meta.commands import SetBucket
-    from dsdbd.meta.state import Bucket, DbrpMapping, MetaState
+    from dsdbd.meta.state import DbrpMapping, MetaState
 
 
 def set_bucket(state: MetaState, command: SetBucket, _context: Context) -> Applied:
-    """Replace or remove the bucket name, ID and DBRP mappings of a retention policy."""
+    """Set or remove the names of a bucket. An omitted ID, organization or list of mappings stays as it is."""
     database, policy = require_policy(state, command.database, command.policy)
     place, bucket = (database.name, policy.name), command.bucket
     if bucket is not None:
         _check(bucket)
+        if (old := policy.bucket) is not None:
+            owner = bucket if bucket.organization_id else old
+            mappings = bucket.mappings or old.mappings
+            bucket = Bucket(bucket.name, bucket.id or old.id, owner.organization_id, owner.organization, mappings)
         if conflict := _name_conflict(state, place, bucket):
             raise Refusal("bucket_exists", conflict)
         for mapping in bucket.mappings:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import hashlib
 from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
 
 from dsdbd.limits import MAX_NAME_BYTES, MAX_TOKEN_DESCRIPTION_CHARS, MAX_TOKENS
 from dsdbd.meta.apply.handler import require_database, require_policy
+from dsdbd.meta.apply.imports import digest_of, remembered
 from dsdbd.meta.apply.open_join import closed
 from dsdbd.meta.refusals import Refusal
 from dsdbd.meta.state import DroppedKind, Privilege
@@ -36,6 +36,8 @@ def create_token(state: MetaState, command: CreateToken, context: Context) -> Ap
         raise Refusal("token_invalid", f"a token's description can have {MAX_TOKEN_DESCRIPTION_CHARS} characters")
     token = replace(token, privileges=_checked(state, token.privileges), created_ns=token.created_ns or context.now_ns)
     if (existing := state.tokens.get(token.name)) is not None:
+        if command.imported_hash and existing.hash == token.hash and existing.is_disabled >= token.is_disabled:
+            return _with_imported_privileges(state, existing, command.imported_hash, token.privileges), None
         if replace(existing, created_ns=token.created_ns) != token:
             raise Refusal("token_exists", "token already exists")
         return state, None
@@ -45,17 +47,27 @@ def create_token(state: MetaState, command: CreateToken, context: Context) -> Ap
         raise Refusal("token_exists", f"a token with this value, named {twin.name}, already exists")
     if len(state.tokens) >= MAX_TOKENS:
         raise Refusal("too_many_tokens", f"the cluster has {MAX_TOKENS} tokens (MAX_TOKENS); drop the unused ones")
-    if command.is_import:
-        state = with_import(state, PREFIX + token.name, token.hash)
+    if command.imported_hash:
+        identity, whole = _digests(token.name, command.imported_hash, token.privileges)
+        others = tuple(one for one in state.imported_tokens if one != whole)
+        state = replace(state, imported_tokens=remembered(remembered(others, identity), whole))
     return with_token(closed(state, JoinPolicy.USERS), token), None
 
 
-def with_import(state: MetaState, name: str, stored_hash: str) -> MetaState:
-    """Record the import of a user or token. Raises Refusal if that has happened before."""
-    digest = hashlib.sha256(f"{name}\0{stored_hash}".encode()).digest()[:12]
-    if digest in state.imported_credentials:
-        raise Refusal("imported_before", "these credentials were imported before, and are left as they are now")
-    return replace(state, imported_credentials=(*state.imported_credentials, digest)[-MAX_TOKENS:])
+def _with_imported_privileges(
+    state: MetaState, token: Token, imported_hash: str, privileges: dict[str, Privilege]
+) -> MetaState:
+    """Extend a token to the buckets of a further import, or to those that were dropped and are imported again."""
+    identity, whole = _digests(token.name, imported_hash, privileges)
+    if whole in state.imported_tokens:
+        return state
+    others = tuple(one for one in state.imported_tokens if one != identity)
+    state = replace(state, imported_tokens=remembered(remembered(others, identity), whole))
+    return with_token(state, replace(token, privileges=privileges | token.privileges))
+
+
+def _digests(name: str, imported_hash: str, privileges: Mapping[str, Privilege]) -> tuple[bytes, bytes]:
+    return digest_of(name, imported_hash), digest_of(name, imported_hash, "", *sorted(privileges))
 
 
 def set_token_disabled(state: MetaState, command: SetTokenDisabled, _context: Context) -> Applied:

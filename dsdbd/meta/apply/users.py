@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import without_privileges
 from dsdbd.meta.apply.handler import require_database
+from dsdbd.meta.apply.imports import digest_of, remembered
 from dsdbd.meta.apply.open_join import closed
-from dsdbd.meta.apply.tokens import with_import, with_token
+from dsdbd.meta.apply.tokens import with_token
 from dsdbd.meta.refusals import Refusal, refusal
 from dsdbd.meta.state import Privilege, User, authentication
 from dsdbd.meta.state.lookups import has_admin
@@ -39,8 +40,9 @@ def create_user(state: MetaState, command: CreateUser, _context: Context) -> App
         raise refusal("administrator_exists")
     if token_of(state, command.name) is not None:
         raise Refusal("user_exists", f"{command.name} identifies a token; choose another name for the user")
-    if command.is_import:
-        state = with_import(state, command.name, command.hash)
+    if command.imported_hash:
+        digests = remembered(state.imported_users, digest_of(command.name, command.imported_hash))
+        state = replace(state, imported_users=digests)
     existing = state.users.get(command.name)
     if existing is not None:
         if (existing.hash, existing.admin) != (command.hash, command.admin):

@@ -91,8 +91,9 @@ def test_all_data_and_definitions_are_migrated(
         "ann",
         "bob",
     ]
-    for omission in ('the subscription "alerts" on home.copies', "passwords", "replication factors"):
+    for omission in ('the subscription "alerts" on home.copies', "replication factors"):
         assert f"Not copied: {omission}" in done.stderr
+    assert ("Not copied: passwords" in done.stderr) == (kind == "server")
     assert "home.copies had replication factor 2." in done.stderr
 
 

@@ -104,7 +104,7 @@ def test_a_mapping_gives_no_access_and_is_listed_only_for_tokens(node):
     assert node.rows("SHOW DATABASES", markers="true", **reader) == [["real"]]
     assert node.rows("SHOW MEASUREMENTS ON other", **reader) == [["m"]]
     assert [(row[0], row[4]) for row in node.rows("SHOW RETENTION POLICIES ON old", **reader)] == [("raw", True)]
-    administer(node, "CREATE DATABASE old")  # as Telegraf does
+    assert "go to real.p" in str(ask(node, "admin", "CREATE DATABASE old").json)  # Telegraf sends this.
     assert ["old"] not in administer(node, "SHOW DATABASES")
 
 
@@ -132,8 +132,11 @@ def test_buckets_are_listed_under_their_own_names(node):
     assert (listed["/a b/"], listed["made"][0], listed["d/autogen"][0]) == ((ID, HOME), "made/autogen", "d/autogen")
     assert send(node, "GET", f"/api/v2/buckets/{ID}").json["name"] == "/a b/"
     assert [one["id"] for one in send(node, "GET", "/api/v2/buckets", name="real/p").json["buckets"]] == [ID]
+    administer(
+        node, f"SET BUCKET FOR made.autogen = 'x' ID '{'c' * 16}' ORGANIZATION '{'d' * 16}' NAME 'o' MAPPING m.n"
+    )
     administer(node, "SET BUCKET FOR made.autogen = 'kept'; DROP DATABASE made; UNDROP DATABASE made")
-    assert "kept" in [row[0] for row in administer(node, "SHOW BUCKETS")]
+    assert ["kept", "c" * 16, "made", "autogen", "o", "d" * 16, "m.n"] in administer(node, "SHOW BUCKETS")
 
 
 def test_a_new_bucket_is_never_an_alias_of_another(node):

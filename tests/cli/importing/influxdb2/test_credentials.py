@@ -142,7 +142,23 @@ def test_a_backup_keeps_tokens_and_passwords(dsdb, node, backup):
     before = node.rows(listing, u="root", p="rootword")
     again = imported(dsdb, node, *ROOT, "-since", "2100-01-01T00:00:00Z", backup)
     assert node.rows(listing, u="root", p="rootword") == before
-    assert [again.count(text) for text in ("already exists", "Imported before", "Already the bucket")] == [1, 4, 1]
+    assert [again.count(text) for text in ("already exists", "Imported before", "Already the bucket")] == [0, 4, 1]
+    # An import after the data has been dropped starts over.
+    node.rows("DROP DATABASE house; DROP DATABASE bench; ALTER TOKEN reader ENABLE", u="root", p="rootword")
+    imported(dsdb, node, *ROOT, backup)
+    assert {name: access(node, p=f"{name}-value") for name in TOKENS} == {name: row[2] for name, row in TOKENS.items()}
+    assert {name: access(node, u=name, p="old password") for name in passwords} == passwords
+
+
+def test_the_tokens_of_one_organization_never_reach_the_buckets_of_another(dsdb, node, cluster, backup):
+    foreign = f"CREATE DATABASE house; SET BUCKET FOR house.autogen = 'house' ID '{'e' * 16}' ORGANIZATION '{'e' * 16}'"
+    node.rows(foreign, u="root", p="rootword")
+    refused = dsdb("import", "-host", node.address, *ROOT, backup)
+    assert refused.returncode == 1 and "-database-prefix" in refused.stderr
+    assert node.rows("SHOW MEASUREMENTS ON house", u="root", p="rootword") == []
+    cluster.rows(foreign)  # Without authentication, the points are merged, as in earlier releases.
+    assert imported(dsdb, cluster, backup).count("tokens have no effect yet") == 1
+    assert "house" not in str([row[3] for row in cluster.rows("SHOW TOKENS")])
 
 
 def test_a_partial_import_copies_only_the_credentials_of_its_organization(dsdb, node, backup):
@@ -156,10 +172,6 @@ def test_a_partial_import_copies_only_the_credentials_of_its_organization(dsdb, 
         "inactive-user",
         "operator",
     ]
-
-
-def test_without_authentication_the_tokens_have_no_effect_yet(dsdb, cluster, backup):
-    assert imported(dsdb, cluster, backup).count("tokens have no effect yet") == 1
 
 
 def test_a_running_server_reveals_only_plain_tokens(dsdb, engine, node):

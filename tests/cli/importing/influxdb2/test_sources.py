@@ -252,6 +252,17 @@ def test_an_unreadable_bucket_does_not_end_the_import(old: Old, run: Any) -> Non
     assert "1 point written" in output and '"lost"."autogen": its points' in output and '"/odd": its points' in output
 
 
+def test_a_name_that_influxql_cannot_express_is_reported(old: Old, run: Any, cluster: Daemon, tmp_path: Path) -> None:
+    with old.source(
+        "gzip", [replace(_SIBLING, name="a\rb"), replace(_MONTH, name="L" * 300)], tmp_path / "b"
+    ) as location:
+        assert 'must use the bucket name "a_b/autogen"' in run(location)
+    assert {tuple(row[:2]) for row in cluster.rows("SHOW BUCKETS")} == {
+        ("a_b/autogen", _SIBLING.id),
+        ("L" * 300, _MONTH.id),
+    }
+
+
 def test_empty_centuries_are_not_searched(old: Old) -> None:
     with serving(server := StandIn(old.engine, [replace(_MONTH, shard_s=3_600)])) as url:
         assert _numbers(_read(url)) == [("metrics.month", 2)]
