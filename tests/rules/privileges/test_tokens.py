@@ -7,7 +7,9 @@ import random
 import bcrypt
 import pytest
 
+from dsdbd.meta.commands import DescribeMetrics
 from dsdbd.meta.state.encoding import encode_state
+from dsdbd.model.metric_description import MetricDescription
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
 from tests.rules.coordinator.test_partition_clauses import must_run
@@ -117,6 +119,8 @@ def test_a_token_sees_what_a_database_with_only_its_retention_policies_has(node)
                 administer(node, f"CREATE RETENTION POLICY {policy} ON {database} DURATION INF REPLICATION 1")
             lines = f"m,k=in_{policy} in_{policy}=1 1\nin_{policy},in_{policy}=a value=1 1"
             assert node.write(lines, db=database, rp=policy, **login("admin")).status == 204
+            described = MetricDescription(f"in_{policy}", "gauge", "help", "")
+            roles.propose(node, DescribeMetrics(database, (described,)))
 
     fill("whole", POLICIES)
     listings = ["MEASUREMENTS", "SERIES", "TAG KEYS", "TAG VALUES WITH KEY = k", "SERIES CARDINALITY", "FIELD KEYS"]
@@ -131,6 +135,7 @@ def test_a_token_sees_what_a_database_with_only_its_retention_policies_has(node)
         assert [row[0] for row in node.rows("SHOW RETENTION POLICIES ON whole", **token)] == allowed
         assert [row[3] for row in node.rows("SHOW BUCKETS", **token)] == allowed
         assert node.rows("SHOW DATABASES", **token) == [["whole"]]
+        assert list(node.get(f"/prometheus/whole/{rp}/api/v1/metadata", **token).json["data"]) == [f"in_{rp}"]
         for policy in POLICIES:
             source = f"whole.{policy}.m"
             answers = [

@@ -238,7 +238,9 @@ class QueryApi:
     async def _metadata(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
         await self._descriptions.settle()
         stored = lookups.database(self._node.metadata.state, request.source[0]).descriptions
-        encoded = await cancelled.guard(self._reader.work(encode_metadata, stored, request.params))
+        is_whole = self._auth.may_read(request.user, request.source[0])
+        only = None if is_whole else lookups.policy(self._node.metadata.state, *request.source)
+        encoded = await cancelled.guard(self._reader.work(encode_metadata, stored, request.params, only))
         return _Data(iter([encoded]), 1, set())
 
     async def _status(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
