@@ -96,11 +96,14 @@ class Authenticator:
 
     async def _identify(self, credentials: Credentials, address: str) -> Account:
         candidates = self._with_password(credentials.name) if isinstance(credentials, UserPassword) else []
+        token = self._token_in(credentials)
+        # A token may also be the user's password. It is not a guess, so it neither causes nor suffers the user's delay.
+        queue = "" if token is None else PREFIX + token.name
         for account in candidates:
             assert isinstance(credentials, UserPassword)
-            if await self._passwords.check(credentials, account.hash, address):
+            if await self._passwords.check(credentials, account.hash, address, queue):
                 return account
-        if (token := self._token_in(credentials)) is not None:
+        if (token := self._token_in(credentials)) is not None:  # It may have been dropped in the meantime.
             return Account(PREFIX + token.name, token.hash)
         if isinstance(credentials, UserPassword):
             if not candidates:

@@ -74,12 +74,12 @@ class PasswordCache:
                 return result
         return None
 
-    async def check(self, credentials: UserPassword, stored: str | None, address: str = "") -> bool:
+    async def check(self, credentials: UserPassword, stored: str | None, address: str = "", queue: str = "") -> bool:
         """Return True if the password matches the hash ``stored``.
 
         The check takes the same time for an unknown user. Clients at different addresses are served round-robin. Raises
         Overloaded if this client has too many pending checks or the wait times out. After a timeout the check still
-        runs, and a later request uses the cached result.
+        runs, and a later request uses the cached result. ``queue`` replaces the user name for the backoff.
         """
         key = self._key_of(credentials, stored)
         known = self._known(key)
@@ -92,7 +92,7 @@ class PasswordCache:
             result = asyncio.get_running_loop().create_future()
             # Unknown user names are probably guesses, so they are all queued as if they came from a single network.
             network = "" if stored is None else network_of(address)
-            if not self._queue.add((network, credentials.name), _Login(key, credentials, stored, result)):
+            if not self._queue.add((network, queue or credentials.name), _Login(key, credentials, stored, result)):
                 raise Overloaded(_QUEUE_FULL_MESSAGE)
             self._waiting[key] = result
             self._work()

@@ -89,7 +89,8 @@ def test_tab_completes(shell: Terminal, typed: str, expected: str) -> None:
 @pytest.mark.debian
 def test_every_command_is_completed(shell: Terminal) -> None:
     for command in CLI_COMMANDS | DAEMON_COMMANDS:
-        assert completed(shell, f"dsdb {command[:-1]}") == command
+        if command != "top":  # "to" is also the start of "token".
+            assert completed(shell, f"dsdb {command[:-1]}") == command
 
 
 @pytest.mark.debian

@@ -234,6 +234,12 @@ class RunningServer:
         users = [] if self._options.database else read_users(self._server)
         yield from define_queries_and_users(copied, users)
         yield from describe_omissions(copied, [database.name for database in listed], bool(self._options.database))
+        buckets = (row for _, row in self._server.show_if_supported("SHOW BUCKETS"))
+        names = {database.name for database in copied}
+        if any(row["database"] in names and row["name"] != row["id"] for row in buckets) or (
+            not self._options.database and self._server.show_if_supported("SHOW TOKENS")
+        ):
+            yield Note("Not copied: tokens, and the names of buckets. To copy them, use dsdb backup and dsdb restore.")
 
     def _selected(self, listed: Sequence[Database]) -> list[Database]:
         wanted = self._options.database

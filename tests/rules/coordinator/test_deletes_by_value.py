@@ -181,11 +181,15 @@ def test_v2_delete_keeps_the_points_that_influxdb_2_keeps(db: Database) -> None:
 
     for predicate in ('status=""', 'status="a"', 'host=""', "host=''", '_measurement=""', 'host="a" AND room=""'):
         assert delete(predicate=predicate) == 204, predicate
-    for predicate in (" ", '_name="m"', 'Time="1970-01-01T00:00:00Z"', "host=a--b", 'host!="a"', '_field="v"'):
+    for predicate in (" ", '_name="m"', 'Time="1970-01-01T00:00:00Z"', "host=a--b", '_measurement!="a"', '_field="v"'):
         assert delete(predicate=predicate) == 400, predicate
     assert db.values("SELECT v FROM m") == [1, 2, 3, 4]
     assert delete(Predicate='host="a--b"') == 204
     assert db.values("SELECT v FROM m") == [1, 2, 3]
+    db.write("m,host=7 v=5 5", "m,host=b v=6 6")
+    for predicate, left in (("status!=b", [1, 2, 3, 5, 6]), ("host=7", [1, 2, 3, 6]), ("host!=a", [1, 2, 3])):
+        assert delete(predicate=predicate) == 204
+        assert db.values("SELECT v FROM m") == left, predicate
 
 
 @pytest.mark.slow

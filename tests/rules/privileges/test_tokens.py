@@ -43,6 +43,7 @@ def basic(text):
     return f"Basic {base64.b64encode(text.encode()).decode()}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("user", "privilege"), [("reader", "READ"), ("writer", "WRITE"), ("owner", "ALL")])
 def test_a_token_may_use_the_same_routes_as_a_user_with_its_privilege(node, user, privilege):
     administer(node, "CREATE RETENTION POLICY spare ON d DURATION INF REPLICATION 1")
@@ -56,6 +57,7 @@ def test_a_token_may_use_the_same_routes_as_a_user_with_its_privilege(node, user
     assert found == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "value", ["0123456789abcdef", "ann:with-a-colon==", "with.two.dots-like-a-jwt", ":starts-with-a-colon"]
 )
@@ -217,6 +219,7 @@ def test_open_sessions_lose_revoked_tokens(node, change, code):
         assert outcome(wire).get("C") == code
 
 
+@pytest.mark.slow
 def test_a_token_ends_on_every_node_and_is_throttled_like_a_password(cluster):
     first = roles.start(cluster)
     nodes = [first, cluster.add(join=[first.meta_address], settings=SETTINGS).start()]
@@ -236,11 +239,16 @@ def test_a_token_ends_on_every_node_and_is_throttled_like_a_password(cluster):
     started_s = cluster.now_s
     assert {write(first, f"Token wrong-{number}").status for number in range(6)} == {401}
     assert cluster.now_s - started_s > 1  # simulated seconds of backoff
-    assert write(first, brief).status == 204
+    for number in range(6):
+        assert write(first, u="admin", p=f"wrong-{number}").status == 401
+    started_s = cluster.now_s
+    assert write(first, brief).status == write(first, u="admin", p=brief.split()[1]).status == 204
+    assert cluster.now_s - started_s < 1
     cluster.shift_wall_clocks(3602)
     assert ['"brief" is expired' in write(node, brief).json["error"] for node in nodes] == [True, True]
 
 
+@pytest.mark.slow
 def test_imported_hashes_are_accepted_and_bcrypt_is_replaced_at_the_first_login(node):
     for algorithm in ("sha256", "sha512"):
         digest = base64.urlsafe_b64encode(hashlib.new(algorithm, algorithm.encode()).digest()).decode()
@@ -281,6 +289,8 @@ def test_backups_keep_tokens_and_bucket_names_but_do_not_revive_a_revoked_token(
     must_run("restore", target, "-username", "admin", "-password", roles.PASSWORD, tmp_path / "all")
     assert state_of(target).tokens == state_of(source).tokens
     assert write(target, f"Token {value}", db="x").status == 204
+    copied = run_cli("import", "-host", cluster.add().start().address, source.url(""))
+    assert "Not copied: tokens, and the names of buckets" in copied.stderr
     source.rows("DROP TOKEN t")
     must_run("restore", source, tmp_path / "all")
     assert source.rows("SHOW TOKENS")[0][2] == "disabled"
