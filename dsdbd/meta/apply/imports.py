@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState, RetentionPolicy
 
 _DIGEST_BYTES = 12
+_MAX_DIGESTS = 10 * MAX_TOKENS
+"""A token needs one digest for itself, and one for each of its scopes."""
 
 
 def digest_of(*parts: str) -> bytes:
@@ -30,7 +32,7 @@ def remembered(digests: tuple[bytes, ...], digest: bytes) -> tuple[bytes, ...]:
     """Add a digest, and forget the oldest if there are too many. Raises Refusal if it is known."""
     if digest in digests:
         raise Refusal("imported_before", "these credentials were imported before, and are left as they are now")
-    return (*digests, digest)[-2 * MAX_TOKENS :]
+    return (*digests, digest)[-_MAX_DIGESTS:]
 
 
 def after_drop(state: MetaState, policies: Iterable[RetentionPolicy]) -> MetaState:

@@ -48,26 +48,25 @@ def create_token(state: MetaState, command: CreateToken, context: Context) -> Ap
     if len(state.tokens) >= MAX_TOKENS:
         raise Refusal("too_many_tokens", f"the cluster has {MAX_TOKENS} tokens (MAX_TOKENS); drop the unused ones")
     if command.imported_hash:
-        identity, whole = _digests(token.name, command.imported_hash, token.privileges)
-        others = tuple(one for one in state.imported_tokens if one != whole)
-        state = replace(state, imported_tokens=remembered(remembered(others, identity), whole))
+        digests = remembered(state.imported_tokens, digest_of(token.name, command.imported_hash))
+        state = _with_imported_privileges(
+            replace(state, imported_tokens=digests), token, command.imported_hash, token.privileges
+        )
     return with_token(closed(state, JoinPolicy.USERS), token), None
 
 
 def _with_imported_privileges(
     state: MetaState, token: Token, imported_hash: str, privileges: dict[str, Privilege]
 ) -> MetaState:
-    """Extend a token to the buckets of a further import, or to those that were dropped and are imported again."""
-    identity, whole = _digests(token.name, imported_hash, privileges)
-    if whole in state.imported_tokens:
-        return state
-    others = tuple(one for one in state.imported_tokens if one != identity)
-    state = replace(state, imported_tokens=remembered(remembered(others, identity), whole))
-    return with_token(state, replace(token, privileges=privileges | token.privileges))
-
-
-def _digests(name: str, imported_hash: str, privileges: Mapping[str, Privilege]) -> tuple[bytes, bytes]:
-    return digest_of(name, imported_hash), digest_of(name, imported_hash, "", *sorted(privileges))
+    """Extend a token to the scopes that no earlier import has granted, so that a revoked privilege stays revoked."""
+    digests, identity = state.imported_tokens, digest_of(token.name, imported_hash)
+    if identity not in digests:
+        digests = remembered(digests, identity)
+    added = {}
+    for scope, held in privileges.items():
+        if (digest := digest_of(token.name, imported_hash, scope)) not in digests:
+            digests, added[scope] = remembered(digests, digest), held
+    return with_token(replace(state, imported_tokens=digests), replace(token, privileges=added | token.privileges))
 
 
 def set_token_disabled(state: MetaState, command: SetTokenDisabled, _context: Context) -> Applied:

@@ -273,6 +273,26 @@ def test_imported_hashes_are_accepted_and_bcrypt_is_replaced_at_the_first_login(
     assert write(node, u="v1", p="old password").status == 401
 
 
+@pytest.mark.parametrize("later", ["autogen p", "autogen p q r", "autogen r"])
+def test_a_repeated_import_with_other_buckets_does_not_revive_a_revoked_privilege(node, later):
+    name = later.replace(" ", "_")
+    digest = base64.urlsafe_b64encode(hashlib.sha256(name.encode()).digest()).decode()
+
+    def imported(policies):
+        grants = ", ".join(f"READ ON {name}.{policy}" for policy in policies)
+        administer(node, f"CREATE TOKEN {name} GRANT {grants} WITH HASH '$influxdb2-sha256${digest}'")
+        return {scope.partition("/")[2] for scope in state_of(node).tokens[name].privileges}
+
+    administer(node, f"CREATE DATABASE {name}")
+    for policy in "pqr":
+        administer(node, f"CREATE RETENTION POLICY {policy} ON {name} DURATION INF REPLICATION 1")
+    assert imported(POLICIES) == set(POLICIES)
+    administer(node, f"REVOKE READ ON {name}.autogen FROM TOKEN {name}")
+    assert imported(later.split()) == {*POLICIES, *later.split()} - {"autogen"}
+    administer(node, f"REVOKE READ ON {name}.r FROM TOKEN {name}")
+    assert imported(later.split()) == {"p", "q"}
+
+
 @pytest.mark.slow
 def test_backups_keep_tokens_and_bucket_names_but_do_not_revive_a_revoked_token(cluster, tmp_path):
     source = cluster.add().start()
