@@ -49,7 +49,7 @@ def token(node, name, grant):
     ],
 )
 def test_every_name_writes_to_and_deletes_from_the_bucket(node, path, params):
-    for time in (1, 2):  # The second request can take the fast path.
+    for time in (1, 2):
         assert send(node, "POST", path, b"w v=1 %d" % time, **params).status == 204
     assert node.write("w v=1 1", db="real", **ADMIN).status == 204
     if path == "/api/v2/write":

@@ -57,14 +57,13 @@ def test_a_token_may_use_the_same_routes_as_a_user_with_its_privilege(node, user
     assert found == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "value", ["0123456789abcdef", "ann:with-a-colon==", "with.two.dots-like-a-jwt", ":starts-with-a-colon"]
 )
 def test_a_token_is_accepted_in_every_form(node, value):
     name = f"form{len(value)}"
     assert administer(node, f"CREATE TOKEN {name} GRANT ALL ON d WITH VALUE '{value}'") == []
-    for _ in range(2):  # The second request can take the fast path.
+    for _ in range(2):  # The second request finds the result of a password check in the cache.
         forms = [f"Token {value}", f"Bearer {value}", *(basic(f"{user}:{value}") for user in ("", "anyone", "reader"))]
         assert [write(node, form).status for form in forms] == [204] * len(forms)
         assert write(node, p=value).status == write(node, u="reader", p=value).status == 204
@@ -219,7 +218,6 @@ def test_open_sessions_lose_revoked_tokens(node, change, code):
         assert outcome(wire).get("C") == code
 
 
-@pytest.mark.slow
 def test_a_token_ends_on_every_node_and_is_throttled_like_a_password(cluster):
     first = roles.start(cluster)
     nodes = [first, cluster.add(join=[first.meta_address], settings=SETTINGS).start()]
@@ -248,7 +246,14 @@ def test_a_token_ends_on_every_node_and_is_throttled_like_a_password(cluster):
     assert ['"brief" is expired' in write(node, brief).json["error"] for node in nodes] == [True, True]
 
 
-@pytest.mark.slow
+def test_disabled_tokens_count_as_failed_logins(cluster):
+    node = roles.start(cluster)
+    values = [create(node, f"off{number}", "DISABLED") for number in range(6)]
+    started_s = cluster.now_s
+    assert {write(node, f"Token {value}").status for value in values} == {401}
+    assert cluster.now_s - started_s > 1  # simulated seconds of backoff
+
+
 def test_imported_hashes_are_accepted_and_bcrypt_is_replaced_at_the_first_login(node):
     for algorithm in ("sha256", "sha512"):
         digest = base64.urlsafe_b64encode(hashlib.new(algorithm, algorithm.encode()).digest()).decode()
