@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 
 _Body = TypeVar("_Body")
 _MAX_BODY_BYTES = 64 << 10
+_CREATE_ATTEMPTS = 5
 _DEFAULT_PAGE_SIZE = 100
 """The default number of buckets per response, as in InfluxDB 1.12."""
 
@@ -150,16 +151,23 @@ class V2Routes:
         """Create a bucket, as a new database or as a new retention policy in an existing database."""
         user = await self._user(request)
         order = await _decode_body(request, BucketRequest, '{"name": "database/policy"}')
-        state = self._node.metadata.state
-        statement = creation(order, state)
-        if isinstance(statement, ast.CreateDatabase):
-            place = statement.name, (statement.policy and statement.policy.name) or AUTOGEN
-        else:
-            place = statement.database, statement.name
-        if state.feature_level < tokens.LEVEL:
-            await self._run(request, user, statement)
-        else:
-            await self._create_named(request, user, statement, order, place)
+        for retries in reversed(range(_CREATE_ATTEMPTS)):
+            state = self._node.metadata.state
+            statement = creation(order, state)
+            if isinstance(statement, ast.CreateDatabase):
+                place = statement.name, (statement.policy and statement.policy.name) or AUTOGEN
+            else:
+                place = statement.database, statement.name
+            try:
+                if state.feature_level < tokens.LEVEL:
+                    await self._run(request, user, statement)
+                else:
+                    await self._create_named(request, user, statement, order, place)
+                break
+            except MetaRejected:
+                # A concurrent request may have created the database, or taken the name of the retention policy.
+                if not retries or creation(order, self._node.metadata.state) == statement:
+                    raise
         made = lookups.policy(self._node.metadata.state, *place)
         return json_response(bucket_of(place[0], made, order.name), status=201)
 
