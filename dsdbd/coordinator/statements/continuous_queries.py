@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
+from dsdbd.coordinator.statements.places import require_real_names
 from dsdbd.errors import NotFound
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
@@ -35,6 +36,9 @@ def command_of(statement: ast.Statement, context: StatementContext) -> commands.
     match statement:
         case ast.CreateContinuousQuery(name, database):
             check_calendar_support(context.node.metadata.state, statement.source)
+            for one in _measurements(statement.source):
+                place = one.database or database, one.retention_policy or context.policy
+                require_real_names(context.node.metadata.state, *place)
             named = with_full_names(statement, context)
             return commands.CreateContinuousQuery(database, name, to_text(named))
         case ast.DropContinuousQuery(name, database):

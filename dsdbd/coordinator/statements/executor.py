@@ -19,7 +19,7 @@ from dsdbd.coordinator.statements.ddl import CHANGES, change, check_support
 from dsdbd.coordinator.statements.explain_delete import explain_delete
 from dsdbd.coordinator.statements.explain_downsampling import explain_downsampling
 from dsdbd.coordinator.statements.explain_size import explain_size
-from dsdbd.coordinator.statements.places import place_of_delete, with_real_names
+from dsdbd.coordinator.statements.places import place_of_delete, require_real_names, with_real_names
 from dsdbd.coordinator.statements.recorded_drops import recorded_drop
 from dsdbd.coordinator.statements.select_into import SelectInto, default_policy, qualified_select, written_rows
 from dsdbd.coordinator.statements.show_queries import kill_query, show_queries
@@ -74,6 +74,8 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
         request = context.database, context.policy
         database, only = place_of_delete(context.node.metadata.state, context.user, request)
         context = replace(context, database=database, deletes_from=only)
+    elif isinstance(statement, ast.DropMeasurement | Alteration):
+        require_real_names(context.node.metadata.state, context.database, context.policy, covers_database=True)
     date = unquoted_date(statement)
     warning = "" if date is None else await check_date(date, statement, context)
     series = await _execute(statement, context)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.meta.state import Privilege, buckets, lookups
 from dsdbd.meta.state.tokens import token_of
@@ -44,6 +45,19 @@ def _renamed(state: MetaState, source: ast.Measurement, request: Place) -> ast.M
     if (source.database or request[0]) not in buckets.mappings(state):
         return source
     return replace(source, database=database, retention_policy=policy or source.retention_policy)
+
+
+def require_real_names(state: MetaState, database: str, policy: str, *, covers_database: bool = False) -> None:
+    """Raise RequestError if a statement that ignores DBRP mappings would affect other points than a query reads."""
+    place = buckets.mapped(state, database, policy)
+    if place == (database, policy) or (covers_database and place[0] == database):
+        return
+    own = lookups.find_policy(state, database, policy or None)
+    if own is None or place != (database, own.name):
+        raise RequestError(
+            f"{'.'.join(filter(None, (database, policy)))} is a DBRP mapping of {'.'.join(place)}, and this statement "
+            "does not follow mappings; specify the real database and retention policy (see SHOW BUCKETS)"
+        )
 
 
 def place_of_delete(state: MetaState, user: str | None, request: Place) -> tuple[str, str | None]:

@@ -151,6 +151,20 @@ def test_a_new_bucket_is_never_an_alias_of_another(node):
         assert send(node, "POST", "/api/v2/buckets", {"name": name}).json["code"] == "conflict"
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "DROP MEASUREMENT gone",
+        "CREATE CONTINUOUS QUERY c ON hides BEGIN SELECT max(v) INTO autogen.x FROM gone GROUP BY time(1h) END",
+    ],
+)
+def test_a_statement_that_ignores_mappings_rejects_them(node, text):
+    administer(node, "CREATE DATABASE hides; CREATE DATABASE shown")
+    administer(node, "SET BUCKET FOR shown.autogen = 'shown' MAPPING hides.week DEFAULT")
+    assert "is a DBRP mapping of shown.autogen" in node.query(text, db="hides", **ADMIN)["results"][0]["error"]
+    node.rows(text, db="hides", rp="autogen", **ADMIN)
+
+
 def test_a_request_for_one_imported_organization_does_not_reach_another(node):
     administer(node, f"CREATE DATABASE lab; SET BUCKET FOR lab.autogen = 'bench' ORGANIZATION '{LAB}' NAME 'lab'")
     for params, is_found in (
