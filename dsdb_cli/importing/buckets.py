@@ -10,7 +10,7 @@ import shlex
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from dsdb_cli.importing.options import BucketOptions
 from dsdb_cli.importing.schema import Database, Policy
@@ -104,7 +104,14 @@ def place_buckets(source: str, buckets: Sequence[Bucket], options: BucketOptions
                 f'{source} has buckets for the database "{database}" in several organizations. Import each '
                 f"organization separately, with these flags: {'; '.join(_separating_flags(buckets))}"
             )
-        placements += _place(database, members, buckets, earlier)
+        # A bucket that has been deleted since an earlier import keeps its retention policy, and its tokens.
+        owners = {organization.id for organization in organizations}
+        used = {
+            row["retentionPolicy"]
+            for row in options.imported()
+            if row["database"] == database and row["organizationId"] in owners
+        }
+        placements += _place(database, members, buckets, earlier, used)
     if options.requires_login and not selected and (foreign := foreign_databases(placements, options)):
         database, name = min(foreign.items())
         raise SourceError(
@@ -152,18 +159,27 @@ def _separating_flags(buckets: Sequence[Bucket]) -> Iterator[str]:
 
 def _earlier_places(buckets: Sequence[Bucket], options: BucketOptions) -> dict[str, tuple[str, str]]:
     """Return the database and retention policy of each bucket ID, unless it was imported with another prefix."""
+
+    def has_other_prefix(row: Mapping[str, Any], name: str) -> bool:
+        prefix = row["name"].removesuffix(name)
+        return prefix not in (options.prefix, row["name"]) and bool(row["database"].startswith(prefix))
+
     names = {bucket.id: bucket.name for bucket in buckets}
     return {
         row["id"]: (row["database"], row["retentionPolicy"])
         for row in options.imported()
         if (name := names.get(row["id"]))
         and row["database"].startswith(options.prefix)
-        and (row["name"] == options.prefix + name or not row["name"].endswith(name))
+        and not has_other_prefix(row, name)
     }
 
 
 def _place(
-    database: str, buckets: Sequence[Bucket], everything: Sequence[Bucket], earlier: Mapping[str, tuple[str, str]]
+    database: str,
+    buckets: Sequence[Bucket],
+    everything: Sequence[Bucket],
+    earlier: Mapping[str, tuple[str, str]],
+    used: set[str],
 ) -> Iterator[Placement]:
     def choice_order(bucket: Bucket) -> tuple[bool, str]:
         return bucket.name != f"{bucket.database}/{_preferred_policy(bucket)}", bucket.name
@@ -174,7 +190,7 @@ def _place(
         return is_new, not is_named, not is_mapped, _preferred_policy(bucket) != AUTOGEN, bucket.name
 
     default = min(buckets, key=default_order)
-    taken = {policy for name, policy in earlier.values() if name == database}
+    taken = used | {policy for name, policy in earlier.values() if name == database}
     for bucket in sorted(buckets, key=choice_order):
         # A retention policy would hide another bucket's name or DBRP mapping, if they are spelled alike.
         others = [one for one in everything if one.organization == bucket.organization and one is not bucket]

@@ -157,6 +157,8 @@ class Copier:
             for following in self._access.define(item):
                 self._handle_item(following)
         else:
+            if item.names_default:
+                self._access.before_creating_a_database()
             result = (copy_options if ALTER_DATABASE.match(item.statement) else define)(self._client, item.statement)
             warning = check_default_policy(self._client, item.statement) if item.names_default else None
             left_on = options_left_on(self._client, *item.source_options) if item.source_options else ()

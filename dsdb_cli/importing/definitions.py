@@ -112,6 +112,11 @@ def run(client: Client, statement: str) -> str:
     return response_to(client, statement).first_error() or ""
 
 
+def records_of(client: Client, statement: str) -> list[dict[str, Any]]:
+    """Return the rows of a SHOW statement. There are none if the cluster is too old, or the user may not run it."""
+    return list(response_to(client, statement).records())
+
+
 def response_to(client: Client, statement: str) -> Response:
     """Run an idempotent statement with retries."""
 

@@ -10,9 +10,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from dsdb_cli.errors import BadResponse, RequestRejected, ShellError, UsageError
-from dsdb_cli.importing.access.definitions import imported_buckets
 from dsdb_cli.importing.cluster_target import ClusterTarget, policy_duration_ns
 from dsdb_cli.importing.copier import Copier, CopyOptions
+from dsdb_cli.importing.definitions import records_of
 from dsdb_cli.importing.kinds import open_source, reject_deep_folders
 from dsdb_cli.importing.options import BucketOptions, MetricOptions, SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
@@ -50,8 +50,12 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
     options = target.source_options()
     # If the user may not read the duration, the cluster rejects expired points instead.
     metrics = replace(options.metrics, retention_ns=functools.partial(policy_duration_ns, client, options, "duration"))
-    imported = functools.cache(lambda: imported_buckets(client))
-    buckets = replace(options.buckets, imported=imported, requires_login=bool(client.credentials.header()))
+    buckets = replace(
+        options.buckets,
+        existing=functools.cache(lambda: records_of(client, "SHOW BUCKETS")),
+        tokens=lambda: records_of(client, "SHOW TOKENS"),
+        requires_login=bool(client.credentials.header()),
+    )
     source = open_source(location, replace(options, now_ns=start.started_ns, metrics=metrics, buckets=buckets))
     return _Run(client, name, source, saved).run(start, copy, target.save_readings)
 

@@ -13,6 +13,8 @@ from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.server.client import Credentials
 from dsdbd.model.timestamps import HOUR_NS, MAX_TIME_NS, MIN_TIME_NS, parse_time
 
+INFLUXDB_ID = re.compile("[0-9a-f]{16}")
+"""The form of the ID of a bucket or a token in InfluxDB 2.x."""
 _AGO = re.compile(r"(\d+)(h|d|w)")
 _HOURS = {"h": 1, "d": 24, "w": 168}
 
@@ -49,15 +51,21 @@ class BucketOptions:
         organization: The name or ID of the only organization to import.
         prefix: The text that precedes the name of each target database. ``SourceOptions.database`` includes it.
         token: The API token for a source server.
-        imported: Returns the rows of SHOW BUCKETS for the buckets that earlier imports have put in the cluster.
+        existing: Returns the rows of SHOW BUCKETS from before the import.
+        tokens: Returns the rows of SHOW TOKENS.
         requires_login: Whether the import logs in to the cluster.
     """
 
     organization: str = ""
     prefix: str = ""
     token: str = field(default="", repr=False, compare=False)
-    imported: Callable[[], Sequence[Mapping[str, Any]]] = field(default=tuple, repr=False, compare=False)
+    existing: Callable[[], Sequence[Mapping[str, Any]]] = field(default=tuple, repr=False, compare=False)
+    tokens: Callable[[], Sequence[Mapping[str, Any]]] = field(default=tuple, repr=False, compare=False)
     requires_login: bool = field(default=False, repr=False, compare=False)
+
+    def imported(self) -> list[Mapping[str, Any]]:
+        """Return the rows of SHOW BUCKETS for the buckets that earlier imports have put in the cluster."""
+        return [row for row in self.existing() if INFLUXDB_ID.fullmatch(row["id"])]
 
     def reject_for(self, name: str) -> None:
         """Raise UsageError if an option is set, because the source ``name`` would ignore it."""

@@ -144,11 +144,12 @@ def define_queries_and_users(
     for user in users:
         name, admin = quote_identifier(user.name), " WITH ALL PRIVILEGES" if user.admin else ""
         locked = Definition(f"CREATE USER {name} WITH PASSWORD '{secrets.token_urlsafe(24)}'{admin}")
-        grants = tuple(
-            Definition(f"GRANT {privilege} ON {quote_identifier(database_name)} TO {name}")
+        by_database = tuple(
+            (database_name, Definition(f"GRANT {privilege} ON {quote_identifier(database_name)} TO {name}"))
             for database_name, privilege in user.privileges.items()
             if is_copied(database_name)
         )
+        grants = [grant for _, grant in by_database]
         if not user.hash:
             without_hash.append(name)
             yield from (locked, *grants)
@@ -158,7 +159,8 @@ def define_queries_and_users(
         yield Definition(
             "; ".join([creation, *(one.statement for one in grants)]),
             fallback=(locked, *grants, _lost_passwords([name])),
-            if_exists=grants if extends_users else (),
+            grants=by_database,
+            extends_user=extends_users,
         )
     if without_hash:
         yield _lost_passwords(without_hash)

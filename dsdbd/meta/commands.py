@@ -623,6 +623,12 @@ class DropToken(_Command, frozen=True):
     name: str
 
 
+class RememberImports(_Command, frozen=True):
+    """Add the ``MetaState.import_digests`` of a backup. Needs feature level 12."""
+
+    digests: tuple[bytes, ...]
+
+
 class DeclareAuthentication(_Command, frozen=True):
     """Report one node's ``[http] auth-enabled`` setting. Needs feature level 1.
 
@@ -790,4 +796,5 @@ Command = (
     | SetTokenDisabled
     | ChangeTokenPrivilege
     | DropToken
+    | RememberImports
 )

@@ -19,7 +19,7 @@ COMMANDS = """
     CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor AnnounceSummaries
     RevertDownsampling CreateProcess SetProcesses UpdateDatabase
     CloseOpenJoin RecordSecretRecipient RecordSecretRenewal RecordPruning
-    SetBucket CreateBucket ReplaceHash CreateToken SetTokenDisabled ChangeTokenPrivilege DropToken
+    SetBucket CreateBucket ReplaceHash CreateToken SetTokenDisabled ChangeTokenPrivilege DropToken RememberImports
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -112,8 +112,13 @@ def define_tokens(
             yield from _changes(one, grants)
 
 
-def users_of(members: Sequence[Member], placements: Sequence[Placement]) -> Iterator[User | Note]:
-    """Yield the users who can log in. An owner may change the points of the organization, and a member may read."""
+def users_of(
+    members: Sequence[Member], placements: Sequence[Placement], shared: Collection[str]
+) -> Iterator[User | Note]:
+    """Yield the users who can log in. An owner may change the points of the organization, and a member may read.
+
+    A user's privilege covers a whole database, so none is granted on the ``shared`` databases.
+    """
     for member in members:
         roles = {one.database: member.roles.get(one.bucket.organization.id) for one in placements}
         privileges = {name: "ALL" if role == "owner" else "READ" for name, role in roles.items() if role}
@@ -122,8 +127,16 @@ def users_of(members: Sequence[Member], placements: Sequence[Placement]) -> Iter
             yield Note(f'Not copied: the user "{member.name}", who {reason}.')
         elif not (privileges or member.owns_instance):
             yield Note(f'Not copied: the user "{member.name}", who is not a member of an imported organization.')
+        elif member.owns_instance:
+            yield User(member.name, True, {}, member.hash)
         else:
-            yield User(member.name, member.owns_instance, {} if member.owns_instance else privileges, member.hash)
+            for name in sorted(privileges.keys() & shared):
+                yield Note(
+                    f'Narrowed: the user "{member.name}" gets no privilege on the database "{name}", which also has '
+                    "retention policies that are not from InfluxDB. To include those, run: "
+                    f"GRANT {privileges.pop(name)} ON {quote_identifier(name)} TO {quote_identifier(member.name)}"
+                )
+            yield User(member.name, False, privileges, member.hash)
 
 
 class _Scope(NamedTuple):

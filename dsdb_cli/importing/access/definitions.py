@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from dsdb_cli.importing.definitions import response_to, without_password
+from dsdb_cli.importing.definitions import records_of, response_to, run, without_password
+from dsdb_cli.importing.options import INFLUXDB_ID
 from dsdb_cli.importing.source import Definition, InputProblem, Note
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
@@ -17,7 +17,6 @@ _UPGRADE = (
     "it, and repeat the import."
 )
 _LOG_IN = "Tokens, passwords and bucket names are copied only if an administrator runs the import."
-_ID = re.compile("[0-9a-f]{16}")
 
 
 class AccessDefinitions:
@@ -26,6 +25,12 @@ class AccessDefinitions:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._reported: set[str] = set()
+        self._old_databases: set[str] | None = None
+
+    def before_creating_a_database(self) -> None:
+        """Record which databases exist, so that those that the import creates can be told apart."""
+        if self._old_databases is None:
+            self._old_databases = {row["name"] for row in records_of(self._client, "SHOW DATABASES")}
 
     def define(self, definition: Definition) -> Iterator[Definition | Note | InputProblem]:
         """Run a statement, and yield the messages and statements that follow from its outcome."""
@@ -42,10 +47,15 @@ class AccessDefinitions:
             yield from self._once(*(f"warning: {text}." for text in response.warnings()))
         elif has_cause(error, Cause.ALREADY_EXISTS):
             yield Note(f"{error} and was left unchanged: {shown}")
-            yield from (Note(f"The existing user gets this privilege: {one.statement}") for one in definition.if_exists)
-            yield from definition.if_exists
+            for _, grant in definition.grants if definition.extends_user else ():
+                yield from (Note(f"The existing user gets this privilege: {grant.statement}"), grant)
         elif has_cause(error, Cause.IMPORTED_BEFORE):
             yield Note(f"Imported before, and not created again: {shown}")
+            # No privilege on a new database can have been revoked. The grant fails if the user has been dropped.
+            for database, grant in definition.grants:
+                is_new = self._old_databases is not None and database not in self._old_databases
+                if is_new and not run(self._client, grant.statement):
+                    yield Note(f"The existing user gets this privilege: {grant.statement}")
         elif has_cause(error, Cause.UNKNOWN_STATEMENT, Cause.NO_TOKENS, Cause.NEEDS_ADMIN, Cause.NAME_TAKEN):
             reason = _LOG_IN if has_cause(error, Cause.NEEDS_ADMIN) else _UPGRADE
             yield from self._once(f"warning: {error}." if has_cause(error, Cause.NAME_TAKEN) else reason)
@@ -60,16 +70,11 @@ class AccessDefinitions:
 
     def _imported_bucket(self, statement: str) -> Mapping[str, Any] | None:
         """Return the bucket from an earlier import that SET BUCKET would replace."""
-        for row in imported_buckets(self._client):
+        for row in records_of(self._client, "SHOW BUCKETS"):
             place = ".".join(quote_identifier(row[key]) for key in ("database", "retentionPolicy"))
-            if statement.startswith(f"SET BUCKET FOR {place} = "):
+            if INFLUXDB_ID.fullmatch(row["id"]) and statement.startswith(f"SET BUCKET FOR {place} = "):
                 return row
         return None
-
-
-def imported_buckets(client: Client) -> list[dict[str, Any]]:
-    """Return the rows of SHOW BUCKETS that have an ID from InfluxDB. A cluster before 0.5.0 has none."""
-    return [row for row in response_to(client, "SHOW BUCKETS").records() if _ID.fullmatch(str(row["id"]))]
 
 
 def _has_same_names(row: Mapping[str, Any], statement: str) -> bool:

@@ -56,12 +56,13 @@ class Access(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     cluster_id: str
     tokens: list[TokenEntry] = []
     buckets: list[BucketEntry] = []
+    import_digests: tuple[bytes, ...] = ()
 
     def within(self, places: Collection[Place], *, with_tokens: bool) -> Access | msgspec.UnsetType:
         """Return the part for some retention policies, or UNSET if it is empty, because 0.4.0 rejects the key."""
         named = [one for one in self.buckets if (one.database, one.policy) in places]
-        tokens = self.tokens if with_tokens else []
-        return replace(self, tokens=tokens, buckets=named) if tokens or named else msgspec.UNSET
+        part = replace(self, buckets=named) if with_tokens else Access(self.cluster_id, buckets=named)
+        return msgspec.UNSET if part == Access(self.cluster_id) else part
 
 
 def access_of(state: MetaState) -> Access:
@@ -70,6 +71,7 @@ def access_of(state: MetaState) -> Access:
         state.cluster_id,
         [TokenEntry(**asdict(token)) for token in state.tokens.values()],
         [BucketEntry(*place, **asdict(bucket)) for place, bucket in buckets.all_buckets(state)],
+        state.import_digests,
     )
 
 
@@ -88,6 +90,8 @@ async def restore_access(metadata: Metadata, access: Access, made: list[str], ke
         made.append(subject)
         return True
 
+    if access.import_digests:
+        await metadata.propose(commands.RememberImports(access.import_digests))
     for one in access.buckets:
         policy = lookups.find_policy(metadata.state, one.database, one.policy)
         if policy is not None and policy.bucket is None:

@@ -39,7 +39,13 @@ async def create_token(statement: ast.CreateToken, context: StatementContext) ->
     expires_ns = _expiry(statement, context.now_ns)
     token = Token(statement.name, stored, privileges, statement.description, expires_ns, statement.is_disabled)
     await context.node.metadata.propose(commands.CreateToken(token, given if statement.source in _HASHES else ""))
-    if not login_required(context.node):
+    made = context.node.metadata.state.tokens.get(statement.name, token)
+    if existing is None and made.is_disabled and not statement.is_disabled:
+        context.cancelled.options.warning = (
+            "this token was imported before and then dropped, so it is created as disabled; to use it again, run: "
+            + to_text(ast.AlterToken(statement.name, is_disabled=False))
+        )
+    elif not login_required(context.node):
         context.cancelled.options.warning = (
             "tokens have no effect yet, because authentication is disabled; create an administrator, and set "
             "[http] auth-enabled = true"

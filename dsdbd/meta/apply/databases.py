@@ -12,7 +12,6 @@ from dsdbd.meta.apply.buckets import require_unmapped, set_bucket
 from dsdbd.meta.apply.downsampling import with_rule
 from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
 from dsdbd.meta.apply.handler import check_name, require_database, require_policy
-from dsdbd.meta.apply.imports import after_drop
 from dsdbd.meta.apply.raw_points import without_parts
 from dsdbd.meta.apply.tokens import without_scopes
 from dsdbd.meta.refusals import Refusal, policy_named_by_alias, refusal
@@ -134,7 +133,6 @@ def drop_database(state: MetaState, command: DropDatabase, context: Context) -> 
         else user
         for name, user in state.users.items()
     }
-    state = after_drop(state, state.databases[command.name].policies.values())
     state = without_scopes(replace(state, databases=databases, users=users), context.index, command.name)
     return (state if is_retained(state, command.keep_ns) else without_parts(state, command.name)), None
 
@@ -237,7 +235,7 @@ def drop_retention_policy(state: MetaState, command: DropRetentionPolicy, contex
     policies = {name: other for name, other in database.policies.items() if name != policy.name}
     former = policy.bucket.organization_id if policy.bucket else ""
     state = with_database(state, replace(database, policies=policies, former_organization_id=former))
-    state = after_drop(without_scopes(state, context.index, database.name, policy.name), [policy])
+    state = without_scopes(state, context.index, database.name, policy.name)
     return (state if is_retained(state, command.keep_ns) else without_parts(state, database.name, policy.name)), None
 
 

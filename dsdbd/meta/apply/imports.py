@@ -1,7 +1,4 @@
-"""Remembers imported credentials, so that a repeated import does not undo a revocation.
-
-Dropping the imported data ends that protection, because the next import then starts over.
-"""
+"""Remembers imported credentials and revoked privileges, so that a repeated import does not undo a revocation."""
 
 from __future__ import annotations
 
@@ -11,31 +8,26 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.limits import MAX_TOKENS
-from dsdbd.meta.refusals import Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dsdbd.meta.state import MetaState, RetentionPolicy
+    from dsdbd.meta.apply.handler import Applied, Context
+    from dsdbd.meta.commands import RememberImports
+    from dsdbd.meta.state import MetaState
 
 _DIGEST_BYTES = 12
-_MAX_DIGESTS = 10 * MAX_TOKENS
-"""A token needs one digest for itself, and one for each of its scopes."""
+_MAX_DIGESTS = 5 * MAX_TOKENS
 
 
 def digest_of(*parts: str) -> bytes:
-    """Return the form in which an import is remembered."""
+    """Return the form in which an import or a revocation is remembered."""
     return hashlib.sha256("\0".join(parts).encode()).digest()[:_DIGEST_BYTES]
 
 
-def remembered(digests: tuple[bytes, ...], digest: bytes) -> tuple[bytes, ...]:
-    """Add a digest, and forget the oldest if there are too many. Raises Refusal if it is known."""
-    if digest in digests:
-        raise Refusal("imported_before", "these credentials were imported before, and are left as they are now")
-    return (*digests, digest)[-_MAX_DIGESTS:]
+def remembered(state: MetaState, *digests: bytes) -> MetaState:
+    """Return the state with further digests. If there are too many, the oldest are forgotten."""
+    return replace(state, import_digests=tuple(dict.fromkeys((*state.import_digests, *digests)))[-_MAX_DIGESTS:])
 
 
-def after_drop(state: MetaState, policies: Iterable[RetentionPolicy]) -> MetaState:
-    """Forget the imports that dropped retention policies may belong to. Tokens come only with buckets that have IDs."""
-    has_bucket = any(policy.bucket and policy.bucket.id for policy in policies)
-    return replace(state, imported_users=(), imported_tokens=() if has_bucket else state.imported_tokens)
+def remember_imports(state: MetaState, command: RememberImports, _context: Context) -> Applied:
+    """Add the digests from a backup."""
+    return remembered(state, *command.digests), None

@@ -28,16 +28,26 @@ _Item = TypeVar("_Item")
 
 
 def create_token(state: MetaState, command: CreateToken, context: Context) -> Applied:
-    """Create a token. Repeating an identical command is not an error."""
+    """Create a token. Repeating an identical command is not an error.
+
+    An import does not grant what has been revoked. If the token has been dropped, it is created as disabled.
+    """
     token = command.token
     if not token.name or not token.name.isprintable() or len(token.name.encode()) > MAX_NAME_BYTES:
         raise Refusal("token_invalid", f"a token's name must have 1 to {MAX_NAME_BYTES} bytes of printable characters")
     if len(token.description) > MAX_TOKEN_DESCRIPTION_CHARS:
         raise Refusal("token_invalid", f"a token's description can have {MAX_TOKEN_DESCRIPTION_CHARS} characters")
     token = replace(token, privileges=_checked(state, token.privileges), created_ns=token.created_ns or context.now_ns)
+    identity = digest_of("token", token.name, command.imported_hash)
+    if command.imported_hash:
+        known = frozenset(state.import_digests)
+        kept = {scope: held for scope, held in token.privileges.items() if _revocation(token, scope) not in known}
+        token = replace(token, privileges=kept)
     if (existing := state.tokens.get(token.name)) is not None:
-        if command.imported_hash and existing.hash == token.hash and existing.is_disabled >= token.is_disabled:
-            return _with_imported_privileges(state, existing, command.imported_hash, token.privileges), None
+        if command.imported_hash and existing.hash == token.hash:
+            # The import may include further buckets, or those that were dropped and are imported again.
+            extended = replace(existing, privileges=token.privileges | existing.privileges)
+            return with_token(remembered(state, identity), extended), None
         if replace(existing, created_ns=token.created_ns) != token:
             raise Refusal("token_exists", "token already exists")
         return state, None
@@ -48,25 +58,13 @@ def create_token(state: MetaState, command: CreateToken, context: Context) -> Ap
     if len(state.tokens) >= MAX_TOKENS:
         raise Refusal("too_many_tokens", f"the cluster has {MAX_TOKENS} tokens (MAX_TOKENS); drop the unused ones")
     if command.imported_hash:
-        digests = remembered(state.imported_tokens, digest_of(token.name, command.imported_hash))
-        state = _with_imported_privileges(
-            replace(state, imported_tokens=digests), token, command.imported_hash, token.privileges
-        )
+        was_dropped = identity in state.import_digests
+        state, token = remembered(state, identity), replace(token, is_disabled=token.is_disabled or was_dropped)
     return with_token(closed(state, JoinPolicy.USERS), token), None
 
 
-def _with_imported_privileges(
-    state: MetaState, token: Token, imported_hash: str, privileges: dict[str, Privilege]
-) -> MetaState:
-    """Extend a token to the scopes that no earlier import has granted, so that a revoked privilege stays revoked."""
-    digests, identity = state.imported_tokens, digest_of(token.name, imported_hash)
-    if identity not in digests:
-        digests = remembered(digests, identity)
-    added = {}
-    for scope, held in privileges.items():
-        if (digest := digest_of(token.name, imported_hash, scope)) not in digests:
-            digests, added[scope] = remembered(digests, digest), held
-    return with_token(replace(state, imported_tokens=digests), replace(token, privileges=added | token.privileges))
+def _revocation(token: Token, scope: str) -> bytes:
+    return digest_of("revoked", token.name, scope)
 
 
 def set_token_disabled(state: MetaState, command: SetTokenDisabled, _context: Context) -> Applied:
@@ -84,6 +82,8 @@ def change_token_privilege(state: MetaState, command: ChangeTokenPrivilege, _con
     }
     if not command.is_granted and (wider := _wider_scope(state, token, scope, command.privilege)):
         raise Refusal("privilege_inherited", f"the token has this privilege on {wider}; revoke it there instead")
+    if not command.is_granted:
+        state = remembered(state, _revocation(token, scope))
     return with_token(state, replace(token, privileges={key: one for key, one in changed.items() if one})), None
 
 

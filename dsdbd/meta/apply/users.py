@@ -41,8 +41,10 @@ def create_user(state: MetaState, command: CreateUser, _context: Context) -> App
     if token_of(state, command.name) is not None:
         raise Refusal("user_exists", f"{command.name} identifies a token; choose another name for the user")
     if command.imported_hash:
-        digests = remembered(state.imported_users, digest_of(command.name, command.imported_hash))
-        state = replace(state, imported_users=digests)
+        identity = digest_of("user", command.name, command.imported_hash)
+        if identity in state.import_digests:
+            raise Refusal("imported_before", "these credentials were imported before, and are left as they are now")
+        state = remembered(state, identity)
     existing = state.users.get(command.name)
     if existing is not None:
         if (existing.hash, existing.admin) != (command.hash, command.admin):

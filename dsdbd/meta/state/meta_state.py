@@ -619,9 +619,8 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     """Whether nodes may join without a secret. Needs feature level 11."""
     tokens: dict[str, Token] = {}
     """The API tokens by name, in order of creation. Needs feature level 12."""
-    imported_tokens: tuple[bytes, ...] = ()
-    imported_users: tuple[bytes, ...] = ()
-    """Digests of the imported credentials (see ``meta.apply.imports``). Both need feature level 12."""
+    import_digests: tuple[bytes, ...] = ()
+    """What a repeated import must not bring back (see ``meta.apply.imports``). Needs feature level 12."""
 
     @property
     def nodes(self) -> tuple[Node, ...]:

@@ -43,7 +43,6 @@ def held(machine, database, policy):
         (c.CreateToken(Token("twin", "hash")), "token_exists"),
         (c.CreateToken(Token("t", "new", {"d": Privilege.ALL}), "new"), "token_exists"),
         (c.CreateToken(Token("t", "hash", {"d": Privilege.ALL})), "token_exists"),
-        (c.CreateToken(Token("t", "hash", WRITER.privileges, is_disabled=True), "hash"), "token_exists"),
         (c.DropToken("missing"), "token_not_found"),
     ],
 )
@@ -73,14 +72,14 @@ def test_privileges_follow_a_retention_policy_that_is_restored_under_another_nam
     assert [held(machine, "d", policy) for policy in ("p", "back")] == [[], ["WRITE"]]
 
 
+@pytest.mark.parametrize("is_undone", [False, True])
+@pytest.mark.parametrize("drop", [c.DropRetentionPolicy("d", "p", HOUR_NS), c.DropDatabase("d", HOUR_NS)])
 @pytest.mark.parametrize(
-    ("drop", "starts_over"),
-    [
-        (c.DropRetentionPolicy("d", "autogen"), False),
-        (c.DropRetentionPolicy("d", "p"), True),
-        (c.DropDatabase("d"), True),
-    ],
+    "revocation", [None, c.DropToken("t"), c.ChangeTokenPrivilege("t", "d/p", Privilege.WRITE, False)]
 )
-def test_a_dropped_token_is_imported_again_only_after_an_imported_bucket_was_dropped(machine, drop, starts_over):
-    assert machine.submit(c.DropToken("t")).ok and machine.submit(drop).ok
-    assert machine.submit(c.CreateToken(Token("t", "hash"), "hash")).ok == starts_over
+def test_an_import_restores_what_a_drop_has_removed_but_not_what_was_revoked(machine, revocation, drop, is_undone):
+    assert revocation is None or machine.submit(revocation).ok
+    dropped = machine.submit(drop).index
+    again = [c.Undrop(dropped)] if is_undone else [c.CreateDatabase("d"), c.CreateRetentionPolicy("d", "p", 0, 1)]
+    assert all(machine.submit(command).ok for command in (*again, *[c.CreateToken(WRITER, WRITER.hash)] * 2))
+    assert held(machine, "d", "p") == ([] if revocation else ["WRITE"])

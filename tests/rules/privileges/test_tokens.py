@@ -306,6 +306,8 @@ def test_backups_keep_tokens_and_bucket_names_but_do_not_revive_a_revoked_token(
     assert "no effect yet" in str(result)
     value = result["results"][0]["series"][0]["values"][0][1]
     assert write(source).status == 204
+    imports = f"CREATE TOKEN v1 WITH PASSWORD HASH '{BCRYPT}'; CREATE USER old WITH PASSWORD HASH '{BCRYPT}'"
+    source.rows(f"{imports}; DROP TOKEN v1; DROP USER old")
     must_run("backup", source, tmp_path / "all")
     must_run("backup", source, "-database", "d", tmp_path / "one")
     assert [b"sha256$" in (tmp_path / name / "meta.00").read_bytes() for name in ("all", "one")] == [True, False]
@@ -314,6 +316,9 @@ def test_backups_keep_tokens_and_bucket_names_but_do_not_revive_a_revoked_token(
     must_run("restore", target, "-username", "admin", "-password", roles.PASSWORD, tmp_path / "all")
     assert state_of(target).tokens == state_of(source).tokens
     assert write(target, f"Token {value}", db="x").status == 204
+    again = str(ask(target, "admin", imports).json)
+    assert "ALTER TOKEN v1 ENABLE" in again and state_of(target).tokens["v1"].is_disabled
+    assert "were imported before" in again and "old" not in state_of(target).users
     copied = run_cli("import", "-host", cluster.add().start().address, source.url(""))
     assert "Not copied: tokens, and the names of buckets" in copied.stderr
     source.rows("DROP TOKEN t")

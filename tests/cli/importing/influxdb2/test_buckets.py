@@ -43,12 +43,11 @@ def test_buckets_are_never_merged_and_keep_their_names() -> None:
 def test_a_bucket_stays_where_an_earlier_import_has_put_it() -> None:
     def places(names: list[str], prefix: str = "") -> list[tuple[str, str]]:
         rows = [
-            {"id": "0", "name": "room", "database": "room", "retentionPolicy": "autogen"},
-            {"id": "1", "name": "old", "database": "old", "retentionPolicy": "autogen"},
-            {"id": "2", "name": "trial_x", "database": "trial_x", "retentionPolicy": "autogen"},
+            {"id": f"{n:016}", "name": name, "database": name, "retentionPolicy": "autogen", "organizationId": "1"}
+            for n, name in enumerate(("room", "old", "trial_x"))
         ]
-        buckets = [Bucket(str(n), name, Organization("1", "o"), Policy("")) for n, name in enumerate(names)]
-        placed = place_buckets("source", buckets, BucketOptions(prefix=prefix, imported=lambda: rows), "")
+        buckets = [Bucket(f"{n:016}", name, Organization("1", "o"), Policy("")) for n, name in enumerate(names)]
+        placed = place_buckets("source", buckets, BucketOptions(prefix=prefix, existing=lambda: rows), "")
         return [(one.database, one.policy) for one in sorted(placed, key=lambda one: one.bucket.id)]
 
     assert places(["room", "renamed", "x", "room/autogen", "old"]) == [
@@ -86,7 +85,7 @@ def test_every_name_of_a_bucket_still_selects_it() -> None:
             for one in databases_of(placed)
         }
         state = MetaState(databases=databases)
-        items = list(define_buckets(placed, placed, ""))
+        items = list(define_buckets(placed, placed, BucketOptions()))
         for definition in (item for item in items if isinstance(item, Definition)):
             state, _ = set_bucket(state, _set_bucket(parse(definition.statement)[0]), Context(0, 0))
 

@@ -16,6 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian]
 
 HOME, LAB = ORGANIZATIONS.values()
 BUCKETS = [Bucket(1, "house"), Bucket(2, "house/year"), Bucket(3, "bench", "the lab")]
+RECREATED = Bucket(4, "house")
 ROOT = ("-username", "root", "-password", "rootword")
 BCRYPT = bcrypt.hashpw(b"old password", b"$2a$04$" + b"." * 22)
 USERS = {
@@ -69,9 +70,9 @@ def access(node, **login):
 def engine(tmp_path_factory):
     directory = tmp_path_factory.mktemp("engine")
     with influxd(directory) as made:
-        for bucket in BUCKETS:
+        for bucket in (*BUCKETS, RECREATED):
             made.result(f'CREATE DATABASE "{bucket.id}"')
-            made.write(bucket.id, "m v=1 1")
+            made.write(bucket.id, f"m v={bucket.number} {bucket.number}")
         yield made, directory
 
 
@@ -87,10 +88,14 @@ def node(tmp_path):
 
 @pytest.fixture
 def backup(engine, tmp_path):
+    return backup_of(engine, tmp_path / "backup", BUCKETS, TOKENS)
+
+
+def backup_of(engine, path, buckets, tokens):
     roles = [("boss", "instance", "1", "owner"), ("eve", "orgs", LAB, "member"), ("left", "orgs", HOME, "owner")]
     keys = ("userID", "resourceType", "resourceID", "userType")
     tables = {
-        "authorizationsv1": {name: record(name, *row[:2], len(name) % 2) for name, row in TOKENS.items()},
+        "authorizationsv1": {name: record(name, *row[:2], len(name) % 2) for name, row in tokens.items()},
         "legacy/authorizationsv1": {
             name: record(name, permissions("write", **YEAR), {"token": name}) for name in ("v1", "unset")
         },
@@ -99,9 +104,9 @@ def backup(engine, tmp_path):
         "userspasswordv1": dict.fromkeys(USERS, BCRYPT),
         "userresourcemappingsv1": {role[0]: dict(zip(keys, role, strict=True)) for role in roles},
     }
-    bolt = bolt_file(BUCKETS, (engine[1] / "meta/meta.db").read_bytes(), tables)
-    write_backup(engine[0], bolt, BUCKETS, tmp_path / "backup", "gzip", 1)
-    return tmp_path / "backup"
+    bolt = bolt_file(buckets, (engine[1] / "meta/meta.db").read_bytes(), tables)
+    write_backup(engine[0], bolt, buckets, path, "gzip", 1)
+    return path
 
 
 def imported(dsdb, node, *words):
@@ -138,16 +143,57 @@ def test_a_backup_keeps_tokens_and_passwords(dsdb, node, backup):
         "ALTER TOKEN reader DISABLE; DROP TOKEN writer; DROP TOKEN v1; DROP USER boss; REVOKE READ ON bench FROM eve"
     )
     node.rows(f"{changes}; SET BUCKET FOR bench.autogen = 'mine' ID '{BUCKETS[2].id}'", u="root", p="rootword")
-    listing = "SHOW TOKENS; SHOW USERS; SHOW GRANTS FOR eve; SHOW BUCKETS"
-    before = node.rows(listing, u="root", p="rootword")
+    node.rows("DROP DATABASE house; UNDROP DATABASE house", u="root", p="rootword")
+    revoked = dict.fromkeys(("reader", "writer", "v1", "boss", "eve"), "--- --- ---")
+    tokens = {name: row[2] for name, row in TOKENS.items()}
+
+    def check(**changed):
+        found = {name: access(node, p=f"{name}-value") for name in TOKENS}
+        found |= {name: access(node, u=name, p="old password") for name in passwords}
+        assert found == tokens | passwords | revoked | changed
+
     again = imported(dsdb, node, *ROOT, "-since", "2100-01-01T00:00:00Z", backup)
-    assert node.rows(listing, u="root", p="rootword") == before
-    assert [again.count(text) for text in ("already exists", "Imported before", "Already the bucket")] == [0, 4, 1]
-    # An import after the data has been dropped starts over.
-    node.rows("DROP DATABASE house; DROP DATABASE bench; ALTER TOKEN reader ENABLE", u="root", p="rootword")
+    check()
+    texts = ("already exist", "Imported before", "created as disabled", "Already the bucket")
+    assert [again.count(text) for text in texts] == [0, 2, 2, 1]
+    # The privileges that were lost with the dropped databases are granted again.
+    node.rows("DROP DATABASE house; DROP DATABASE bench; ALTER TOKEN writer ENABLE", u="root", p="rootword")
     imported(dsdb, node, *ROOT, backup)
-    assert {name: access(node, p=f"{name}-value") for name in TOKENS} == {name: row[2] for name, row in TOKENS.items()}
-    assert {name: access(node, u=name, p="old password") for name in passwords} == passwords
+    check(writer=tokens["writer"], eve=passwords["eve"])
+
+
+def test_a_recreated_bucket_is_kept_apart_from_the_deleted_one(dsdb, engine, node, tmp_path):
+    old, new, gone, off = (f"{number:016}" for number in range(4))
+    grants = {one.id: (permissions("read", id=one.id, orgID=HOME), {}) for one in (BUCKETS[0], RECREATED)}
+    whole = permissions("read", orgID=HOME)
+    before = {old: grants[BUCKETS[0].id], gone: (whole, {}), off: (whole, {})}
+    after = {old: before[old], new: grants[RECREATED.id], off: (whole, {"status": "inactive"})}
+    imported(dsdb, node, *ROOT, backup_of(engine, tmp_path / "1", BUCKETS, before))
+    later = backup_of(engine, tmp_path / "2", [RECREATED, *BUCKETS[1:]], after)
+    done = dsdb("import", "-host", node.address, *ROOT, later)
+    assert done.returncode == 1 and "its name still selects" in done.stderr
+
+    def values(token, policy):
+        result = node.query("SELECT v FROM m", db="house", rp=policy, p=f"{token}-value")
+        return "error" not in result and [row[1] for row in result["results"][0]["series"][0]["values"]]
+
+    found = [[values(token, policy) for policy in ("autogen", "autogen_2")] for token in (old, new, gone)]
+    assert found == [[[1], False], [False, [4]], [[1], [4]]]
+    warned = [line.split()[3:6] for line in done.stderr.splitlines() if "still works in the cluster" in line]
+    assert warned == [[gone, "is", "missing"], [off, "is", "inactive"]]
+    node.rows(done.stderr.partition("To move the name, run: ")[2].partition("\n")[0], u="root", p="rootword")
+    imported(dsdb, node, *ROOT, later)
+    listed = node.get("/api/v2/buckets", name="house", p=f"{new}-value").json["buckets"]
+    assert [one["id"] for one in listed] == [RECREATED.id] and values(new, "") == [4]
+
+
+def test_members_get_no_privilege_on_other_retention_policies_of_a_database(dsdb, node, backup):
+    node.rows(
+        "CREATE DATABASE bench; CREATE RETENTION POLICY own ON bench DURATION INF REPLICATION 1", u="root", p="rootword"
+    )
+    output = imported(dsdb, node, *ROOT, backup)
+    assert 'Narrowed: the user "eve"' in output and output.count("already existed") == 1
+    assert node.rows("SHOW GRANTS FOR eve", u="root", p="rootword") == []
 
 
 def test_the_tokens_of_one_organization_never_reach_the_buckets_of_another(dsdb, node, cluster, backup):
