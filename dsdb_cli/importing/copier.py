@@ -18,6 +18,7 @@ from dsdb_cli.importing.pace import RateLimiter
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
+from dsdb_cli.importing.schema import LostPasswords
 from dsdb_cli.importing.source import Checkpoint, Definition, InputProblem, Note, Points, Skipped, Source, Windowed
 from dsdb_cli.importing.writes import WriteResult, error_text, with_remedy, write_lines
 from dsdb_cli.server.client import Client
@@ -140,7 +141,8 @@ class Copier:
 
     def _handle_item(self, item: Definition | Note | InputProblem | Skipped | Checkpoint) -> None:
         if isinstance(item, Note):
-            self._report.say(item.text)
+            if note := self._access.without_imported_users(item) if isinstance(item, LostPasswords) else item:
+                self._report.say(note.text)
         elif isinstance(item, Checkpoint):
             assert self._ledger is not None
             if stale := self._ledger.verify(self._client, self._checkpoint, self.progress):

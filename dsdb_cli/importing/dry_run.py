@@ -47,7 +47,8 @@ def dry_run(location: str, options: SourceOptions) -> bool:
             progress.reject(item.rows)
             report.print_error(item.place, item.cause, item.text, max(1, item.rows))
         elif isinstance(item, Definition):
-            report.say(without_password(item.statement))
+            for one in item.fallback if item.is_check else (item,):
+                report.say(without_password(one.statement) if isinstance(one, Definition) else one.text)
         elif isinstance(item, Note):
             report.say(item.text)
         else:

@@ -150,27 +150,34 @@ def define_queries_and_users(
             if is_copied(database_name)
         )
         grants = [grant for _, grant in by_database]
+        creation = f"CREATE USER {name} WITH PASSWORD HASH {quote_string(user.hash)}{admin}"
         if not user.hash:
             without_hash.append(name)
-            yield from (locked, *grants)
+            yield Definition(creation, fallback=(locked, *grants), user=name, grants=by_database, is_check=True)
             continue
         # In one request, the grants are skipped if an earlier import has created the user.
-        creation = f"CREATE USER {name} WITH PASSWORD HASH {quote_string(user.hash)}{admin}"
         yield Definition(
             "; ".join([creation, *(one.statement for one in grants)]),
-            fallback=(locked, *grants, _lost_passwords([name])),
+            fallback=(locked, *grants, LostPasswords.of([name])),
+            user=name,
             grants=by_database,
             extends_user=extends_users,
         )
     if without_hash:
-        yield _lost_passwords(without_hash)
+        yield LostPasswords.of(without_hash)
 
 
-def _lost_passwords(names: Sequence[str]) -> Note:
-    return Note(
-        f"Not copied: passwords. Set new passwords (for example, SET PASSWORD FOR {names[0]} = '…') for: "
-        f"{', '.join(names)}"
-    )
+@dataclass(frozen=True, slots=True)
+class LostPasswords(Note):
+    """The message about the users who need a new password. Their names are quoted."""
+
+    names: Sequence[str]
+
+    @classmethod
+    def of(cls, names: Sequence[str]) -> LostPasswords:
+        """Return the message for one or more users."""
+        example = f"SET PASSWORD FOR {names[0]} = '…'"
+        return cls(f"Not copied: passwords. Set new passwords (for example, {example}) for: {', '.join(names)}", names)
 
 
 def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has_selection: bool) -> Iterator[Note]:

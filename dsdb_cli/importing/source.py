@@ -23,16 +23,20 @@ class Definition:
     ``source_options`` are the name and the options of that database, if the source lists them.
     If the statement creates a token or a bucket name, or imports a password, then ``fallback`` is not empty. It
     replaces the statement if the cluster is too old, the user is not an administrator, or a name is taken.
-    ``grants`` are the privileges of an imported user, by database. With ``extends_user``, they are also granted to a
-    user of that name who was created by other means than an import.
+    ``grants`` are the privileges of the imported ``user``, by database. With ``extends_user``, they are also granted to
+    a user of that name who was created by other means than an import.
+    With ``is_check``, the statement has an empty hash and always fails. Its error tells whether an earlier import
+    has copied that user with a password. If not, ``fallback`` runs.
     """
 
     statement: str
     names_default: bool = field(default=False, compare=False)
     source_options: tuple[str, DatabaseOptions] | None = None
     fallback: tuple[Definition | Note, ...] = field(default=(), compare=False)
+    user: str = field(default="", compare=False)
     grants: tuple[tuple[str, Definition], ...] = field(default=(), compare=False)
     extends_user: bool = field(default=False, compare=False)
+    is_check: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,9 @@ def define_buckets(
         )
         holder = holders.get((organization.id, name))
         if holder is not None and holder["id"] != bucket.id:
-            yield _reused_name(one, holder)
+            problem = _reused_name(one, holder)
+            is_known = any(row["id"] == bucket.id for row in holders.values())
+            yield Note(f"warning: {problem.place}: {problem.cause}") if is_known else problem
             name = path
         elif not _is_expressible(name):
             name = path

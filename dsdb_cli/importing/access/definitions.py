@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from dsdb_cli.importing.definitions import records_of, response_to, run, without_password
+from dsdb_cli.importing.definitions import records_of, response_to, without_password
 from dsdb_cli.importing.options import INFLUXDB_ID
+from dsdb_cli.importing.schema import LostPasswords
 from dsdb_cli.importing.source import Definition, InputProblem, Note
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
@@ -26,6 +27,12 @@ class AccessDefinitions:
         self._client = client
         self._reported: set[str] = set()
         self._old_databases: set[str] | None = None
+        self._imported_users: set[str] = set()
+
+    def without_imported_users(self, note: LostPasswords) -> Note | None:
+        """Return the message for only those users whose passwords no earlier import has copied, if there are any."""
+        names = [name for name in note.names if name not in self._imported_users]
+        return LostPasswords.of(names) if names else None
 
     def before_creating_a_database(self) -> None:
         """Record which databases exist, so that those that the import creates can be told apart."""
@@ -43,19 +50,16 @@ class AccessDefinitions:
             return
         response = response_to(self._client, statement)
         error, shown = response.first_error() or "", without_password(statement)
-        if not error:
+        if definition.is_check and not has_cause(error, Cause.IMPORTED_BEFORE):
+            yield from definition.fallback
+        elif not error:
             yield from self._once(*(f"warning: {text}." for text in response.warnings()))
         elif has_cause(error, Cause.ALREADY_EXISTS):
             yield Note(f"{error} and was left unchanged: {shown}")
             for _, grant in definition.grants if definition.extends_user else ():
                 yield from (Note(f"The existing user gets this privilege: {grant.statement}"), grant)
         elif has_cause(error, Cause.IMPORTED_BEFORE):
-            yield Note(f"Imported before, and not created again: {shown}")
-            # No privilege on a new database can have been revoked. The grant fails if the user has been dropped.
-            for database, grant in definition.grants:
-                is_new = self._old_databases is not None and database not in self._old_databases
-                if is_new and not run(self._client, grant.statement):
-                    yield Note(f"The existing user gets this privilege: {grant.statement}")
+            yield from self._define_user_again(definition, shown)
         elif has_cause(error, Cause.UNKNOWN_STATEMENT, Cause.NO_TOKENS, Cause.NEEDS_ADMIN, Cause.NAME_TAKEN):
             reason = _LOG_IN if has_cause(error, Cause.NEEDS_ADMIN) else _UPGRADE
             yield from self._once(f"warning: {error}." if has_cause(error, Cause.NAME_TAKEN) else reason)
@@ -63,6 +67,19 @@ class AccessDefinitions:
         else:
             yield InputProblem(shown, error)
             yield from definition.fallback
+
+    def _define_user_again(self, definition: Definition, shown: str) -> Iterator[Definition | Note]:
+        """Handle a user whom an earlier import has created with a password."""
+        if definition.user not in {quote_identifier(row["user"]) for row in records_of(self._client, "SHOW USERS")}:
+            yield Note(f"The user {definition.user} was imported before and then dropped, and gets a random password.")
+            yield from definition.fallback
+            return
+        self._imported_users.add(definition.user)
+        yield Note(f"Imported before, and not created again: {shown}")
+        for database, grant in definition.grants:
+            # No privilege on a new database can have been revoked.
+            if self._old_databases is not None and database not in self._old_databases:
+                yield from (Note(f"The existing user gets this privilege: {grant.statement}"), grant)
 
     def _once(self, *texts: str) -> Iterator[Note]:
         yield from (Note(text) for text in texts if text not in self._reported)

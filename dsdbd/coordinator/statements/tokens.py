@@ -45,6 +45,11 @@ async def create_token(statement: ast.CreateToken, context: StatementContext) ->
             "this token was imported before and then dropped, so it is created as disabled; to use it again, run: "
             + to_text(ast.AlterToken(statement.name, is_disabled=False))
         )
+    elif missing := [one for one in statement.access if _scope(one) not in made.privileges and existing is not None]:
+        context.cancelled.options.warning = (
+            f"a privilege has been revoked from the token {made.name}, so it does not get these: "
+            + ", ".join(map(to_text, missing))
+        )
     elif not login_required(context.node):
         context.cancelled.options.warning = (
             "tokens have no effect yet, because authentication is disabled; create an administrator, and set "

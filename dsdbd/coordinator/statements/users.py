@@ -9,6 +9,7 @@ from dsdbd.coordinator.statements.passwords import checked_import, hash_password
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.meta import commands
+from dsdbd.meta.apply.imports import digest_of
 from dsdbd.meta.state import Privilege, lookups
 
 if TYPE_CHECKING:
@@ -30,6 +31,8 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
     state = context.node.metadata.state
     match statement:
         case ast.CreateUser(name, password, admin, is_hash):
+            if is_hash and not password and digest_of("user", name) in state.import_digests:
+                raise RequestError("credentials with this name were imported before, and are left as they are now")
             _reject_empty_password(password)
             known = state.users.get(name)
             same = known is not None and known.admin == admin

@@ -30,7 +30,8 @@ _Item = TypeVar("_Item")
 def create_token(state: MetaState, command: CreateToken, context: Context) -> Applied:
     """Create a token. Repeating an identical command is not an error.
 
-    An import does not grant what has been revoked. If the token has been dropped, it is created as disabled.
+    An import does not extend a token from which a privilege has been revoked, because the same points may now be under
+    another name. If the token has been dropped, it is created as disabled.
     """
     token = command.token
     if not token.name or not token.name.isprintable() or len(token.name.encode()) > MAX_NAME_BYTES:
@@ -39,14 +40,11 @@ def create_token(state: MetaState, command: CreateToken, context: Context) -> Ap
         raise Refusal("token_invalid", f"a token's description can have {MAX_TOKEN_DESCRIPTION_CHARS} characters")
     token = replace(token, privileges=_checked(state, token.privileges), created_ns=token.created_ns or context.now_ns)
     identity = digest_of("token", token.name, command.imported_hash)
-    if command.imported_hash:
-        known = frozenset(state.import_digests)
-        kept = {scope: held for scope, held in token.privileges.items() if _revocation(token, scope) not in known}
-        token = replace(token, privileges=kept)
     if (existing := state.tokens.get(token.name)) is not None:
         if command.imported_hash and existing.hash == token.hash:
             # The import may include further buckets, or those that were dropped and are imported again.
-            extended = replace(existing, privileges=token.privileges | existing.privileges)
+            added = {} if _revocation(token) in state.import_digests else token.privileges
+            extended = replace(existing, privileges=added | existing.privileges)
             return with_token(remembered(state, identity), extended), None
         if replace(existing, created_ns=token.created_ns) != token:
             raise Refusal("token_exists", "token already exists")
@@ -63,8 +61,8 @@ def create_token(state: MetaState, command: CreateToken, context: Context) -> Ap
     return with_token(closed(state, JoinPolicy.USERS), token), None
 
 
-def _revocation(token: Token, scope: str) -> bytes:
-    return digest_of("revoked", token.name, scope)
+def _revocation(token: Token) -> bytes:
+    return digest_of("revoked", token.name)
 
 
 def set_token_disabled(state: MetaState, command: SetTokenDisabled, _context: Context) -> Applied:
@@ -83,7 +81,7 @@ def change_token_privilege(state: MetaState, command: ChangeTokenPrivilege, _con
     if not command.is_granted and (wider := _wider_scope(state, token, scope, command.privilege)):
         raise Refusal("privilege_inherited", f"the token has this privilege on {wider}; revoke it there instead")
     if not command.is_granted:
-        state = remembered(state, _revocation(token, scope))
+        state = remembered(state, _revocation(token))
     return with_token(state, replace(token, privileges={key: one for key, one in changed.items() if one})), None
 
 

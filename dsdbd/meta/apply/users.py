@@ -44,7 +44,7 @@ def create_user(state: MetaState, command: CreateUser, _context: Context) -> App
         identity = digest_of("user", command.name, command.imported_hash)
         if identity in state.import_digests:
             raise Refusal("imported_before", "these credentials were imported before, and are left as they are now")
-        state = remembered(state, identity)
+        state = remembered(state, identity, digest_of("user", command.name))
     existing = state.users.get(command.name)
     if existing is not None:
         if (existing.hash, existing.admin) != (command.hash, command.admin):

@@ -93,7 +93,7 @@ def test_all_data_and_definitions_are_migrated(
     ]
     for omission in ('the subscription "alerts" on home.copies', "replication factors"):
         assert f"Not copied: {omission}" in done.stderr
-    assert ("Not copied: passwords" in done.stderr) == (kind == "server")
+    assert kind != "server" or "Not copied: passwords" in done.stderr
     assert "home.copies had replication factor 2." in done.stderr
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from dsdb_cli.importing.schema import Database, Policy, User, define_databases, define_queries_and_users
-from dsdb_cli.importing.source import Definition, Note
+from dsdb_cli.importing.source import Definition
 from dsdbd.influxql.parser.statements import parse
 
 _HOUR_NS = 3_600_000_000_000
@@ -31,7 +31,7 @@ def test_default_retention_policy_is_created_with_database() -> None:
 def test_users_need_new_passwords() -> None:
     users = [User("ann", admin=True), User("bob", privileges={"home": "READ", "_internal": "ALL"})]
     items = list(define_queries_and_users([_HOME], users))
-    statements = [item.statement for item in items if isinstance(item, Definition)]
+    statements = [one.statement for item in items if isinstance(item, Definition) for one in item.fallback or [item]]
     assert [re.sub("PASSWORD '.{32}'", "PASSWORD", statement) for statement in statements] == [
         *_HOME.continuous_queries,
         'CREATE USER "ann" WITH PASSWORD WITH ALL PRIVILEGES',
@@ -39,7 +39,7 @@ def test_users_need_new_passwords() -> None:
         'GRANT READ ON "home" TO "bob"',
     ]
     assert all(parse(statement) for statement in statements)
-    assert items[-1] == Note(
+    assert items[-1].text == (
         'Not copied: passwords. Set new passwords (for example, SET PASSWORD FOR "ann" = \'…\') for: "ann", "bob"'
     )
     assert list(define_queries_and_users([Database("d")], [])) == []

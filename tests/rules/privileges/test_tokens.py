@@ -291,11 +291,12 @@ def test_a_repeated_import_with_other_buckets_does_not_revive_a_revoked_privileg
     administer(node, f"CREATE DATABASE {name}")
     for policy in "pqr":
         administer(node, f"CREATE RETENTION POLICY {policy} ON {name} DURATION INF REPLICATION 1")
-    assert imported(POLICIES) == set(POLICIES)
+    assert imported(["autogen", "p"]) == {"autogen", "p"}
+    assert imported(["q"]) == set(POLICIES)
     administer(node, f"REVOKE READ ON {name}.autogen FROM TOKEN {name}")
-    assert imported(later.split()) == {*POLICIES, *later.split()} - {"autogen"}
-    administer(node, f"REVOKE READ ON {name}.r FROM TOKEN {name}")
     assert imported(later.split()) == {"p", "q"}
+    again = f"CREATE TOKEN {name} GRANT READ ON {name}.p, READ ON {name}.r WITH HASH '$influxdb2-sha256${digest}'"
+    assert ask(node, "admin", again).json["results"][0]["messages"][0]["text"].endswith(f"these: READ ON {name}.r")
 
 
 @pytest.mark.slow

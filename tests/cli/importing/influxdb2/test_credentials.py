@@ -154,8 +154,8 @@ def test_a_backup_keeps_tokens_and_passwords(dsdb, node, backup):
 
     again = imported(dsdb, node, *ROOT, "-since", "2100-01-01T00:00:00Z", backup)
     check()
-    texts = ("already exist", "Imported before", "created as disabled", "Already the bucket")
-    assert [again.count(text) for text in texts] == [0, 2, 2, 1]
+    texts = ("already exist", "Imported before", "created as disabled", "gets a random password", "Already the bucket")
+    assert [again.count(text) for text in texts] == [0, 1, 2, 1, 1]
     # The privileges that were lost with the dropped databases are granted again.
     node.rows("DROP DATABASE house; DROP DATABASE bench; ALTER TOKEN writer ENABLE", u="root", p="rootword")
     imported(dsdb, node, *ROOT, backup)
@@ -181,8 +181,9 @@ def test_a_recreated_bucket_is_kept_apart_from_the_deleted_one(dsdb, engine, nod
     assert found == [[[1], False], [False, [4]], [[1], [4]]]
     warned = [line.split()[3:6] for line in done.stderr.splitlines() if "still works in the cluster" in line]
     assert warned == [[gone, "is", "missing"], [off, "is", "inactive"]]
+    assert "warning: the bucket" in imported(dsdb, node, *ROOT, later)
     node.rows(done.stderr.partition("To move the name, run: ")[2].partition("\n")[0], u="root", p="rootword")
-    imported(dsdb, node, *ROOT, later)
+    assert "its name still selects" not in imported(dsdb, node, *ROOT, later)
     listed = node.get("/api/v2/buckets", name="house", p=f"{new}-value").json["buckets"]
     assert [one["id"] for one in listed] == [RECREATED.id] and values(new, "") == [4]
 
@@ -243,3 +244,9 @@ def test_the_users_of_influxdb_1_keep_their_passwords(dsdb, engine, node, tmp_pa
         401,
     ] * 2
     assert [node.write("w v=1", db=database, u="bob", p=one).status for one in ("new", "old")] == [204, 401]
+    # A running server does not reveal passwords, but must not undo a revocation either.
+    node.rows(f'REVOKE WRITE ON "{database}" FROM ann', u="root", p="rootword")
+    old.result("CREATE USER late WITH PASSWORD 'late'")
+    output = imported(dsdb, node, *ROOT, "-since", "2100-01-01T00:00:00Z", f"http://{old.address}")
+    assert node.write("w v=1", db=database, u="ann", p="her password").status == 403
+    assert 'for: "bob", "late"\n' in output
