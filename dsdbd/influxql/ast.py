@@ -405,7 +405,7 @@ class ExplainDownsampling(Statement, frozen=True):
 
 
 class ExplainSize(Statement, frozen=True):
-    """EXPLAIN for a CREATE or ALTER RETENTION POLICY statement that has a MAX SIZE clause."""
+    """EXPLAIN for a CREATE or ALTER RETENTION POLICY statement that has a DURATION or a MAX SIZE clause."""
 
     statement: CreateRetentionPolicy | AlterRetentionPolicy
 

@@ -1,4 +1,4 @@
-"""EXPLAIN for a MAX SIZE clause: lists the shard groups that the limit would delete."""
+"""EXPLAIN for the DURATION and MAX SIZE clauses: lists the shard groups that they would delete."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dsdbd.coordinator.statements.context import table_rows
 from dsdbd.coordinator.statements.ddl import policy_after
 from dsdbd.coordinator.usage.policy_size import replica_sizes, size_warning
 from dsdbd.errors import Unavailable
+from dsdbd.meta.state.lookups import expired_groups
 from dsdbd.meta.state.size_limits import excess_of
 from dsdbd.replication.transfer.messages import Measure
 from dsdbd.text.times import time_text
@@ -25,6 +26,9 @@ async def explain_size(statement: ast.ExplainSize, context: StatementContext) ->
     if silent and any(shard.id not in sizes for group in policy.shard_groups for shard in group.shards):
         raise Unavailable(f"the size of some shards is unknown, because {', '.join(silent)} did not respond; retry")
     excess, limit = excess_of(policy, sizes, context.now_ns), policy.size_limit
+    # Both limits delete the oldest groups, so the longer list includes the other.
+    if len(expired := expired_groups(policy, context.now_ns)) > len(excess.groups):
+        excess = excess._replace(groups=[(one, sum(sizes.get(shard.id, 0) for shard in one.shards)) for one in expired])
     rows = [(group.id, time_text(group.start_ns), time_text(group.end_ns), size) for group, size in excess.groups]
     oldest = next((time_text(group.start_ns) for group in policy.shard_groups[len(rows) :]), "")
     total = (

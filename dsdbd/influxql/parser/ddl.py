@@ -566,7 +566,7 @@ def parse_explain(cursor: Cursor) -> Explain | ExplainDelete | ExplainDownsampli
         change = parse_alter_policy(cursor) if first.kind == "ALTER" else parse_create_policy(cursor)
         if change.max_bytes is not None and change.downsample is not None:
             raise cursor.error_at("EXPLAIN accepts either DOWNSAMPLE or MAX SIZE; explain them separately", first.at)
-        if change.max_bytes is not None:
+        if change.max_bytes is not None or (change.duration_ns is not None and change.downsample is None):
             return ExplainSize(change)
         if change.downsample is None:
             raise cursor.expected(cursor.peek(), _DOWNSAMPLE)

@@ -82,6 +82,24 @@ def test_explain_predicts_a_new_limit_and_undrop_reverts_it(cluster):
     assert (ages(first), limit(first)) == ([5, 4, 3, 2, 1, 0], "")
 
 
+@pytest.mark.parametrize(
+    ("clauses", "kept"), [("DURATION 3h", 4), ("DURATION 2h MAX SIZE 1GB", 3), ("DURATION 4h MAX SIZE 1.1MB", 3)]
+)
+def test_explain_predicts_a_shorter_duration(cluster, clauses, kept):
+    (node,) = cluster.grow(1, settings={"retention": ['check-interval = "2s"']})
+    node.rows("CREATE DATABASE d WITH SHARD DURATION 1h")
+    for age in range(5, -1, -1):
+        fill(cluster, node, age)
+    groups, total = node.query(f"EXPLAIN {POLICY} {clauses}")["results"][0]["series"]
+    count, before_bytes, after_bytes, _, oldest, _ = total["values"][0]
+    assert (count, len(ages(node))) == (6 - kept, 6)
+    assert before_bytes - after_bytes == sum(row[3] for row in groups["values"]) > count * 300_000
+    node.rows(f"{POLICY} {clauses}")
+    cluster.advance(10)
+    assert node.rows("SHOW SHARD GROUPS")[0][3] == oldest
+    assert ages(node) == list(range(kept))[::-1]
+
+
 def test_what_restored_points_displace_can_be_restored_too(cluster):
     (node,) = start(cluster, clauses="MAX SIZE 1MB")
     for age in (3, 2):
