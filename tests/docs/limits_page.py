@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import ast
+import re
 import sys
 from pathlib import Path
 
@@ -55,6 +56,12 @@ TASKS = {
     "Monitor a cluster": "MAX_QUERY_SHAPES MAX_SHAPE_CHARS MAX_EVENTS_PER_KIND MAX_EVENT_CHARACTERS",
 }
 """The limits that a user can reach, by section of the page. The page omits the other constants, which are internal."""
+IN_FULL = """
+    MAX_FIELD_SETS_PER_WRITE MAX_COLUMNS_PER_WRITE MAX_WRITE_BYTES_HELD MAX_SUBSCRIPTION_BYTES_HELD MAX_NATIVE_BUCKETS
+    MAX_KNOWN_LABELS_BYTES MAX_HELP_BYTES MAX_DESCRIPTION_BYTES MAX_UNREAD_RESPONSES MAX_RUNNING_QUERIES
+    MAX_EXPRESSION_DEPTH MAX_SQL_SESSION_BYTES MAX_SQL_PUSHDOWN_GROUPS MAX_PROMQL_SAMPLES MAX_FLUX_MERGED_ROWS
+    MAX_SHARD_TOMBSTONES MAX_DROPPED_OBJECTS MAX_DROPPED_OBJECT_ITEMS"""
+"""The limits whose whole docstring concerns a user. Of the other docstrings, the page shows the first sentence."""
 _UNITS = ((1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"))
 
 
@@ -81,9 +88,15 @@ def shown(name: str, value: float) -> str:
     return f"{value:,} characters" if name.endswith(("_CHARS", "_CHARACTERS")) else f"{value:,}"
 
 
+def described(name: str, docstring: str) -> str:
+    """Return the part of a limit's docstring that the page shows."""
+    return docstring if name in IN_FULL.split() else re.split(r"(?<=\.) (?=[A-Z])", docstring)[0]
+
+
 def page() -> str:
     """Return the contents of the page."""
-    reasons = dict(rows(Path(limits.__file__).read_text(encoding="utf-8")))
+    source = Path(limits.__file__).read_text(encoding="utf-8")
+    reasons = {name: described(name, docstring) for name, docstring in rows(source)}
     parts = [HEAD]
     for task, names in TASKS.items():
         parts.append(f"\n## {task}\n\n{TABLE_HEAD}")

@@ -1,6 +1,7 @@
-"""Updates the table of log events in docs/reference/log.md: ``python -m tests.docs.log_page --write``.
+"""Updates the lists of log events in docs/reference/log.md: ``python -m tests.docs.log_page --write``.
 
-Component, event and level come from the source; the advice is written by hand in the page itself.
+Event and level come from the source; the advice is written by hand in the page itself. Events that report a bug share
+their advice, and are listed together.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "reference" / "log.md"
 COMMAND = "python -m tests.docs.log_page --write"
-TABLE_HEAD = "| Component | Event | Level | Action |\n| --- | --- | --- | --- |\n"
+TABLES = {"Errors": ("error", "critical"), "Warnings": ("warning",)}
+"""The levels of the events in the table below each heading."""
+BUGS = "Bugs"
+BUG_PREFIX = "internal error"
 LOGGER_FACTORIES = ("get_logger", "getLogger")
 LEVELS = {"warning": "warning", "error": "error", "exception": "error", "critical": "critical"}
 
@@ -72,28 +76,33 @@ def events(package: Path, levels: dict[str, str] = LEVELS) -> list[Event]:
     return sorted(found)
 
 
-def around_rows(page: str) -> tuple[str, str, str]:
-    """The text before the rows of the table, the rows, and the sections after them."""
-    before, head, rest = page.partition(TABLE_HEAD)
-    rows, heading, after = rest.partition("\n## ")
-    return before + head, rows, heading + after
+def around_rows(page: str, title: str) -> tuple[str, str, str]:
+    """The text before the rows of a section's table or list, the rows, and the text after them."""
+    found = re.search(rf"^## {title}\n(?:(?!## ).*\n)*?((?:(?:\| |- )`.*\n)+)", page, re.MULTILINE)
+    assert found is not None, f"no events below the heading {title!r}"
+    return page[: found.start(1)], found[1], page[found.end(1) :]
 
 
-def advice(page: str) -> dict[tuple[str, str], str]:
-    """The advice on the page by component and event."""
-    rows = [re.split(r" *\| *", line.strip("| ")) for line in around_rows(page)[1].splitlines()]
-    return {(row[0].strip("`"), row[1].strip("`")): row[3] if len(row) > 3 else "" for row in rows if len(row) > 2}
+def advice(page: str) -> dict[str, str]:
+    """The advice in the tables of the page, by event."""
+    lines = [line for title in TABLES for line in around_rows(page, title)[1].splitlines()]
+    rows = [re.split(r" *\| *", line.strip("| ")) for line in lines]
+    return {row[0].strip("`"): row[1] if len(row) > 1 else "" for row in rows}
 
 
 def renewed(page: str) -> str:
-    """The page with a row for each current event; each event keeps its advice."""
+    """The page with a row for each current event, in alphabetical order; each event keeps its advice."""
     known = advice(page)
-    rows = [
-        f"| `{event.component}` | `{event.text}` | {event.level} | {known.get(event[:2], '')} |\n"
-        for event in events(ROOT / "dsdbd")
-    ]
-    before, _, after = around_rows(page)
-    return before + "".join(rows) + after
+    current = sorted({(event.text.lower(), event.text, event.level) for event in events(ROOT / "dsdbd")})
+    bugs = dict.fromkeys(text for _, text, _ in current if text.startswith(BUG_PREFIX))
+    sections = {BUGS: [f"- `{text}`\n" for text in bugs]}
+    for title, levels in TABLES.items():
+        texts = [text for _, text, level in current if level in levels and text not in bugs]
+        sections[title] = [f"| `{text}` | {known.get(text, '')} |\n" for text in texts]
+    for title, rows in sections.items():
+        before, _, after = around_rows(page, title)
+        page = before + "".join(rows) + after
+    return page
 
 
 def main() -> None:
@@ -108,12 +117,12 @@ def main() -> None:
     else:
         sys.stdout.write(new)
     before, after = advice(old), advice(new)
-    for (component, text), said in before.items():
-        if (component, text) not in after:
-            sys.stderr.write(f"no longer logged: {component}: {text}\n    {said}\n")
-    for (component, text), said in after.items():
+    for text, said in before.items():
+        if text not in after:
+            sys.stderr.write(f"no longer logged: {text}\n    {said}\n")
+    for text, said in after.items():
         if not said:
-            sys.stderr.write(f"needs advice: {component}: {text}\n")
+            sys.stderr.write(f"needs advice: {text}\n")
 
 
 if __name__ == "__main__":
