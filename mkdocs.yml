@@ -1,6 +1,6 @@
 # Configuration of the manual's website. `make docs` builds it into build/site with Zensical.
 site_name: DSDB
-site_description: A clustered time series database that is compatible with InfluxDB 1.x
+site_description: A clustered time series database for the clients of InfluxDB and Prometheus
 site_dir: build/site
 use_directory_urls: false  # links also work if the pages are opened as local files
 
