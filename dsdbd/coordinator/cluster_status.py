@@ -162,6 +162,7 @@ class ClusterStatus:
             [response.applied_index for response in responses if isinstance(response, StatusResponse)], default=0
         )
         contacts = {address: round(age_s, 1) for address, age_s in self._detector.response_ages_s().items()}
+        long_outages = self._detector.long_outages()
         for (uuid, row), response in zip(rows.items(), responses, strict=True):
             row["is_leader"] = row["tcp_addr"] == leader_addr and "meta" in row["roles"]
             if with_activity:
@@ -173,6 +174,7 @@ class ClusterStatus:
                 slow |= response.slow
             else:
                 row.update(state="down", message=response, last_contact_s=contacts.get(row["tcp_addr"]))
+                row["is_long_outage"] = row["tcp_addr"] in long_outages
         problems = _once_per_host((row, one) for row, response in responding for one in response.problems)
         notes = _once_per_host((row, one) for row, response in responding for one in response.notices)
         notes += [_pause_notice(row) for row in rows.values() if row["paused_s"] and row["process"] == 1]
@@ -345,6 +347,8 @@ def _unreachable_messages(rows: Collection[dict[str, Any]]) -> Iterator[str]:
                 f"{problem}; it is process {row['process']} of a running service, which restarts it; if it does not "
                 "return, check the log of that service and the firewall rules for this port"
             )
+        elif row["process"] == 1 and not row["is_long_outage"]:
+            yield f"{problem}; unless it is restarting, start it or check the network"
         elif row["process"] == 1:
             end = f"dsdb node remove {number}" if row["query_id"] else f"dsdb node replace {number} NEW"
             yield f"{problem}; start it, or if it is permanently lost, run: {end}"
@@ -383,6 +387,7 @@ def _row(tcp_addr: str) -> dict[str, Any]:
         "zone": "",
         "paused_s": 0,
         "state": "unknown",
+        "is_long_outage": False,
         "is_leader": False,
         "votes": None,
         "applied_index": None,

@@ -503,12 +503,16 @@ class Admission:
         log.info("meta node dropped", id=meta.id, address=meta.tcp_addr, force=request.force)
 
     def _check_quorum_remains(self, raft: RaftNode, meta: MetaNode, *, force: bool) -> None:
-        loss = vote_loss(raft.status().voters, _reachable_voters(raft), self._voters.vote_of(raft, meta.tcp_addr))
-        if loss is not None and not force:
-            raise MembershipRejected(
-                f"dropping meta node {meta.id} ({meta.tcp_addr}) would lose the metadata quorum: {loss}. Restart "
-                "or drop an unreachable node first, or use FORCE to drop this node anyway."
-            )
+        voters, reachable = raft.status().voters, _reachable_voters(raft)
+        loss = vote_loss(voters, reachable, self._voters.vote_of(raft, meta.tcp_addr))
+        if loss is None or force:
+            return
+        remedy = "Start the unreachable nodes first."
+        if self._detector.long_outages().intersection(map(self._node.peers.current, {*voters} - reachable)):
+            remedy = "Restart or drop an unreachable node first, or use FORCE to drop this node anyway."
+        raise MembershipRejected(
+            f"dropping meta node {meta.id} ({meta.tcp_addr}) would lose the metadata quorum: {loss}. {remedy}"
+        )
 
     async def _hand_over(self, raft: RaftNode, meta: MetaNode, request: LeaveRequest) -> bytes:
         """Remove this node, the leader, from the cluster: transfer leadership, then ask the new leader to do it."""

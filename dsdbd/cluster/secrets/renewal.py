@@ -150,6 +150,6 @@ def _explain(address: str, error: DSDBError, outcome: str) -> DSDBError:
     if isinstance(error, MembershipRejected):
         return MembershipRejected(f"this renewal was not completed: {error.message}")
     return Unavailable(
-        f"{address} cannot take part in the renewal: {error.message}; {outcome}. Bring that node back or remove it "
-        f"from the cluster, then {_REPEAT}"
+        f"{address} cannot take part in the renewal: {error.message}; {outcome}. Bring that node back, then "
+        f'{_REPEAT}. If the node stays down, "dsdb status" says what to do'
     )

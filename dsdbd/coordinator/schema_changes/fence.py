@@ -70,7 +70,7 @@ class WriteFence:
             except DSDBError as error:
                 raise Unavailable(
                     f"ALTER MEASUREMENT needs every node, but {address} failed: {error.message}; if the node is down, "
-                    'start it, or remove it with "dsdb node remove" if it is permanently lost'
+                    'start it; "dsdb status" says what to do if it stays down'
                 ) from error
             return decode_response(response, int, address)
 

@@ -146,12 +146,16 @@ def plan_drain(
     *,
     closed: Collection[int] = (),
     now_ns: int | None = None,
+    long_down: Collection[int] = (),
 ) -> MovePlan:
-    """Plan moves that take all replicas off a node so that it can be removed. The node need not be draining."""
+    """Plan moves that take all replicas off a node so that it can be removed. The node need not be draining.
+
+    A refusal suggests giving up shards only if all their owners are in ``long_down``.
+    """
     cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     if node_id not in cluster.nodes:
         return MovePlan(refusals=(_unknown(node_id),))
-    return _move_all_copies(cluster, node_id, ())
+    return _move_all_copies(cluster, node_id, (), long_down)
 
 
 def plan_replace(
@@ -163,6 +167,7 @@ def plan_replace(
     *,
     closed: Collection[int] = (),
     now_ns: int | None = None,
+    long_down: Collection[int] = (),
 ) -> MovePlan:
     """Plan the transfer of all replicas from the node ``old``, which may be down, to the node ``new``.
 
@@ -175,7 +180,7 @@ def plan_replace(
         return MovePlan(refusals=(f"data node {old} cannot replace itself",))
     if refusal := _cannot_receive(cluster, new):
         return MovePlan(refusals=(refusal,))
-    return _move_all_copies(cluster, old, cluster.on_host_of(new, cluster.receivers))
+    return _move_all_copies(cluster, old, cluster.on_host_of(new, cluster.receivers), long_down)
 
 
 def plan_rebalance(
@@ -338,7 +343,9 @@ def plan_of(cluster: ClusterLoad, refusals: Iterable[str] = ()) -> MovePlan:
     )
 
 
-def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[int]) -> MovePlan:
+def _move_all_copies(
+    cluster: ClusterLoad, node_id: int, preferred: Collection[int], long_down: Collection[int]
+) -> MovePlan:
     """Plan the transfer of all replicas off a node's host, favouring ``preferred`` nodes if zones allow."""
     lost: list[int] = []
     unplaced: dict[str, list[int]] = {}
@@ -362,7 +369,8 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
             "replica; their points can then be recovered only from a backup or with dsdb import of the node's "
             "data directory"
         )
-        refusals.append(_all_owners_down(lost) + given_up)
+        is_long = all(owner in long_down for shard_id in lost for owner in cluster.shards[shard_id].owners)
+        refusals.append(_all_owners_down(lost) + (given_up if is_long else ""))
     refusals += [_no_receiver(cluster, policy, ids, receivers, node_id) for policy, ids in unplaced.items()]
     return MovePlan(refusals=tuple(refusals)) if refusals else plan_of(cluster)
 

@@ -89,5 +89,5 @@ def too_few_compared(shard: Shard, compared: Collection[int], down: Collection[i
     had = len({*compared} & {*shard.owners})
     unreachable = ", ".join(str(owner) for owner in sorted(shard.owners) if owner in down and owner not in compared)
     return f"shard {shard.id} was compared with {had} of its {len(shard.owners)} owners, but {needed} are required" + (
-        f"; unreachable data nodes: {unreachable}; start them, or remove them from the cluster" if unreachable else ""
+        f"; unreachable data nodes: {unreachable}; start them" if unreachable else ""
     )

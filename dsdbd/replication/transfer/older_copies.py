@@ -157,12 +157,13 @@ class OlderCopies:
         for owners, shards in by_owners.items():
             message = f"an older copy of {named_shards(shards)} is kept until an owner has pulled its points"
             if owners and all(map(self._detector.is_down, owners)):
-                drops = "; ".join(f"DROP DATA SERVER {owner} FORCE" for owner in owners)
-                message += (
-                    f". Start data node {' or '.join(map(str, owners))}. If every owner is permanently lost, keep "
-                    "their disks, which may have the only copy of newer points and of other shards, and serve "
-                    f"the older copy with: dsdb -execute '{drops}'"
-                )
+                message += f". Start data node {' or '.join(map(str, owners))}"
+                if self._detector.long_down().issuperset(owners):
+                    drops = "; ".join(f"DROP DATA SERVER {owner} FORCE" for owner in owners)
+                    message += (
+                        ". If every owner is permanently lost, keep their disks, which may have the only copy of "
+                        f"newer points and of other shards, and serve the older copy with: dsdb -execute '{drops}'"
+                    )
             elif self._failure:
                 message += f": {self._failure}"
             yield message

@@ -9,8 +9,7 @@ CUT_OFF = (
     "either the network is partitioned or the remaining nodes are down"
 )
 UNANSWERED = (
-    "10.77.0.3:8088 is unreachable: no response within Ns; "
-    "start it, or if it is permanently lost, run: dsdb node replace 3 NEW"
+    "10.77.0.3:8088 is unreachable: no response within Ns; unless it is restarting, start it or check the network"
 )
 UNREACHED = "10.77.0.3:8088 cannot reach 10.77.0.1:8088: check the network between them"
 LEADERLESS = (

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from dsdbd.cluster.membership.detection import failure_detector
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.network import RAFT
@@ -242,7 +243,9 @@ def test_invalid_drops_are_rejected(cluster: InProcessCluster) -> None:
 
 
 @guarantee("leave the voters without a majority", "The error message explains why")
-def test_dropping_voter_needed_for_quorum_is_rejected(cluster: InProcessCluster) -> None:
+def test_dropping_voter_needed_for_quorum_is_rejected(
+    cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     dead, alive = (daemon for daemon in cluster.daemons if daemon is not leader)
@@ -255,7 +258,9 @@ def test_dropping_voter_needed_for_quorum_is_rejected(cluster: InProcessCluster)
 
     message = refused()
     assert dead.address in message, message
-    assert "FORCE" in message
+    assert message.endswith("Start the unreachable nodes first.")
+    monkeypatch.setattr(failure_detector, "LONG_OUTAGE_S", 0.0)
+    assert "FORCE" in refused()
     assert "FORCE" in error(leader.query(f"DROP META SERVER {meta_id(cluster, leader)}"))
     assert len(leader.servers()["meta_nodes"]) == 3
     # The dead voter can be dropped; after that, one of the two live voters can also be dropped.

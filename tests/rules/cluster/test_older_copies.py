@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
+from dsdbd.cluster.membership.detection import failure_detector
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.storage import Store
@@ -130,7 +131,9 @@ def test_intact_owner_receives_recent_points_but_not_deleted_ones(cluster: InPro
 
 
 @pytest.mark.slow
-def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: InProcessCluster) -> None:
+def test_older_copy_is_served_when_the_other_owner_is_lost(
+    cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     older, dead = two_owners(cluster)
     fill(older, 10)
     dead_id = data_id(dead)
@@ -140,6 +143,9 @@ def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: InProcessClu
     roll_back(older)
     older.start()
     command = f"dsdb -execute 'DROP DATA SERVER {dead_id} FORCE'"
+    wait_until(lambda: f"Start data node {dead_id}" in warning(older, "handover"), "the warning names the owner")
+    assert "FORCE" not in warning(older, "handover")
+    monkeypatch.setattr(failure_detector, "LONG_OUTAGE_S", 1.0)
     wait_until(lambda: command in warning(older, "handover"), "the warning has the command")
     assert isinstance(count(older), str), "an error, because the other owner may have more"
     assert dsdb(older, command).returncode == 0

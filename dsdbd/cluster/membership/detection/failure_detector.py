@@ -57,6 +57,8 @@ _ELECTION_S = 10.0
 
 An election takes up to three seconds, and restarting the only meta node takes longer.
 """
+LONG_OUTAGE_S = 600.0
+"""How long a node must be down before a message suggests a step that is hard to undo. A reboot takes less time."""
 _START_S = 5.0
 """The period after startup during which this node assumes that newly discovered peers consider it down."""
 
@@ -190,6 +192,24 @@ class FailureDetector:
         if watched is None or not watched.state.is_down:
             return None
         return time.monotonic() - watched.state.since_s
+
+    def long_outages(self) -> set[str]:
+        """Return the addresses of the peers that have been down for ``LONG_OUTAGE_S``, not counting a pause.
+
+        Only for these nodes may a message suggest a replacement, a removal or FORCE.
+        """
+        now_s, now_ns = time.monotonic(), self._node.clock.now_ns()
+        unpaused_s = {one.uuid: (now_ns - one.paused_until_ns) / 1e9 for one in self._node.metadata.state.nodes}
+        return {
+            one.address
+            for one in self.peers()
+            if one.state.is_down and min(now_s - one.state.since_s, unpaused_s.get(one.uuid, 0)) >= LONG_OUTAGE_S
+        }
+
+    def long_down(self) -> set[int]:
+        """Return the IDs of the data nodes among the ``long_outages``."""
+        addresses = self.long_outages()
+        return {number for number, one in self._peers.by_data_id.items() if one.address in addresses}
 
     def clear_indexes(self) -> dict[int, int]:
         """Return, for each reachable data node, a metadata index at which it had no files of shards it does not own.
