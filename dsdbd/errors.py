@@ -226,7 +226,7 @@ class Unavailable(DSDBError):
 
 
 class NothingChanged(Unavailable):
-    """A statement with several steps was refused before the first step that changes data."""
+    """A request with several steps was refused before the first step that changes data."""
 
 
 class NoLeader(Unavailable):

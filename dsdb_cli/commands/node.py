@@ -257,6 +257,13 @@ class PlacementChange:
                 file=sys.stderr,
             )
             raise
+        except ConnectionFailed as error:
+            if self._options.command not in ("remove", "replace"):
+                raise
+            raise ConnectionFailed(
+                f"{error.message}\nThe removal of node {self._options.node} has started and does not need this "
+                "command. A removed node stops, so run 'dsdb node list' on another node to see the result."
+            ) from error
         self._show("")
         print(_DONE[self._options.command].format(node=self._options.node, to=self._options.to))
         return 0

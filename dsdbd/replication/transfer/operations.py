@@ -18,7 +18,7 @@ from dsdbd.cluster.membership.admission import vote_loss
 from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected, NotFound, RequestError
+from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected, NotFound, NothingChanged, RequestError
 from dsdbd.meta.apply.databases import with_lowered_replication
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.apply.moves import begin_moves, cancel_moves
@@ -227,6 +227,8 @@ class ShardOperations:
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         stored = await self.stored_shards()
         places, plan = self._node.shards.all(), await self._plan(request, stored)
+        if plan.refusals and (ongoing := self._ongoing(request)):
+            plan = plan._replace(refusals=(*plan.refusals, ongoing))
         return self._document(request, plan, places, stored)
 
     async def _plan(self, request: OperationRequest, stored: StoredShards) -> move_plans.MovePlan:
@@ -254,26 +256,17 @@ class ShardOperations:
             # There are no shards left to move. The only remaining step, if any, is to remove the node as a voter.
             return move_plans.MovePlan(refusals=refusals)
         data_id = registrations.data.id
+        options: dict[str, Any] = {"closed": closed, "now_ns": now_ns, "long_down": self._detector.long_down()}
         match request.op:
             case "add":
                 return await asyncio.to_thread(
                     _plan_add, _serving(state, data_id), sizes, down, data_id, closed, now_ns
                 )
             case "replace":
-                plan = await asyncio.to_thread(
-                    move_plans.plan_replace,
-                    state,
-                    sizes,
-                    down,
-                    data_id,
-                    self._data_id(request.to),
-                    closed=closed,
-                    now_ns=now_ns,
-                )
+                to = self._data_id(request.to)
+                plan = await asyncio.to_thread(move_plans.plan_replace, state, sizes, down, data_id, to, **options)
             case "drain" | "remove":
-                plan = await asyncio.to_thread(
-                    move_plans.plan_drain, state, sizes, down, data_id, closed=closed, now_ns=now_ns
-                )
+                plan = await asyncio.to_thread(move_plans.plan_drain, state, sizes, down, data_id, **options)
                 if hosts.count(state.data_nodes) == 1:
                     refusals = (
                         f"data node {data_id} is the only data node, so its shards cannot be moved elsewhere",
@@ -282,6 +275,16 @@ class ShardOperations:
             case _:
                 return move_plans.MovePlan()
         return plan._replace(refusals=(*plan.refusals, *refusals))
+
+    def _ongoing(self, request: OperationRequest) -> str:
+        """Return a sentence if the leader will complete an operation even if this request is refused, otherwise ""."""
+        data = self._registrations(request.node).data if request.op in _DRAINS else None
+        if data is None or not (data.leaves or (data.draining and request.op == "drain")):
+            return ""
+        return (
+            f"the {'removal' if data.leaves else 'drain'} of data node {data.id} has already started, and continues "
+            f"automatically as soon as it can; to stop it, run: dsdb node cancel {data.id}"
+        )
 
     def _yields_to(self, request: OperationRequest) -> bool:
         """Return True if the transfers of automatic balancing are cancelled, because they could obstruct a drain."""
@@ -409,7 +412,8 @@ class ShardOperations:
         """Start or resume a node operation, such as a drain. ``remove`` also removes the node once it is empty.
 
         Returns the result of ``plan`` plus ``done``, which is True if no work or transfers remain. Raises
-        MembershipRejected if the plan is rejected, or any error of a metadata change.
+        MembershipRejected if the plan is rejected, NothingChanged if an operation that has started has to wait, or any
+        error of a metadata change.
         """
         for _ in range(_ATTEMPTS - 1):
             try:
@@ -424,6 +428,9 @@ class ShardOperations:
         stored = await self.stored_shards()
         state, places = self._node.metadata.state, self._node.shards.all()
         plan = await self._plan(request, stored)
+        if plan.refusals and (ongoing := self._ongoing(request)):
+            # Clients retry after this error, whereas a refusal would tell them that the node stays.
+            raise NothingChanged("; ".join((*plan.refusals, ongoing)))
         if plan.refusals:
             raise MembershipRejected("; ".join(plan.refusals))
         await self._mark_balancing(request)

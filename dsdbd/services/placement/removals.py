@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.errors import MembershipRejected
+from dsdbd.errors import MembershipRejected, NothingChanged
 from dsdbd.meta.state import hosts, lookups
 from dsdbd.replication.transfer.operations import OperationRequest, ShardOperations
 from dsdbd.services.leader_job import LeaderJob
@@ -54,7 +54,7 @@ class Removals(LeaderJob):
         for node_id in ready:
             try:
                 done = (await self._operations.apply(OperationRequest("remove", node_id)))["done"]
-            except MembershipRejected as error:
+            except (MembershipRejected, NothingChanged) as error:
                 if self._logged_reasons.get(node_id) != error.message:
                     log.warning("node cannot leave yet", data_node=node_id, reason=error.message)
                 self._logged_reasons[node_id] = error.message
