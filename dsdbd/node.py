@@ -101,7 +101,7 @@ from dsdbd.services.subscriptions import Subscriptions
 from dsdbd.sql.engine import SqlEngine
 from dsdbd.startup import process, supervised
 from dsdbd.startup.local_node import create_local_node
-from dsdbd.startup.member import become_member, check_single_node_join
+from dsdbd.startup.member import become_member, check_single_node_join, warn_of_open_access
 from dsdbd.startup.provisioning import Provisioning
 from dsdbd.startup.published_address import publish_address
 from dsdbd.startup.reload import ConfigReloader
@@ -413,6 +413,7 @@ async def _run_member(
             UnknownShards(node, services.storage, services.writer, services.deleter).run(),
             Monitor(node, services.storage, services.figures, services.writer).run(),
             provisioning.create_missing_admin(),
+            warn_of_open_access(node),
             watch_authentication(node),
             use_new_formats(node),
             Renaming(node, marks, services.own_vote, bootstrap).run(),

@@ -36,8 +36,6 @@ async def become_member(
     """Bootstrap or join a cluster, or resume this node's existing membership."""
     assert node.identity is not None
     await own_vote.start(network)
-    for notice in notices(node.config, node.metadata.state, creates_admin=node.creates_admin):
-        log.warning(notice)
     if node.identity.phase is Phase.FOUNDING:
         node.identity = await _register_first_node(node, provisioning)
     elif node.identity.phase is Phase.JOINING:
@@ -48,6 +46,18 @@ async def become_member(
         record_join(node, node.uuid, node.addresses.tcp)
         if identity.follows:
             await own_vote.give_up(identity.voters, may_return=True)
+
+
+async def warn_of_open_access(node: LocalNode) -> None:
+    """Log the warnings about insecure access once the metadata, which holds the users, is up to date."""
+    while True:
+        try:
+            await node.metadata.barrier(_READ_TIMEOUT_S)
+            break
+        except DSDBError:
+            await asyncio.sleep(_READ_RETRY_S)
+    for notice in notices(node.config, node.metadata.state, creates_admin=node.creates_admin):
+        log.warning(notice)
 
 
 async def _read_registration(node: LocalNode) -> None:
