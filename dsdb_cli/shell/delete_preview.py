@@ -17,15 +17,16 @@ _STATEMENT_WORD = re.compile(rf"\b(?:{'|'.join(STATEMENT_WORDS)})\b", re.IGNOREC
 
 def previews_of(text: str) -> list[str | None]:
     """Return an EXPLAIN statement for each delete in InfluxQL text, or None for one that has no safe preview."""
-    return [_preview(statement) for statement in _matching(DELETE, text)]
+    return [preview_of(statement) for statement in matching(DELETE, text)]
 
 
 def drops_of(text: str) -> list[str]:
     """Return the statements in InfluxQL text that remove data and that EXPLAIN does not support."""
-    return _matching(_DROP, text)
+    return matching(_DROP, text)
 
 
-def _matching(pattern: re.Pattern[str], text: str) -> list[str]:
+def matching(pattern: re.Pattern[str], text: str) -> list[str]:
+    """Return the statements in InfluxQL text that match a pattern, inside or outside of quotes."""
     return [
         statement
         for statement in split_statements(text)
@@ -33,7 +34,8 @@ def _matching(pattern: re.Pattern[str], text: str) -> list[str]:
     ]
 
 
-def _preview(statement: str) -> str | None:
+def preview_of(statement: str) -> str | None:
+    """Return the EXPLAIN statement for a statement, or None if it is not safe to send."""
     # If the server does not consider this semicolon to be quoted, the preview would run the statement after it.
     if _STATEMENT_WORD.search(plain_text(statement).partition(";")[2]):
         return None

@@ -5,14 +5,17 @@ from __future__ import annotations
 from dsdb_cli.errors import ShellError
 from dsdb_cli.output.formats import column_lines
 from dsdb_cli.output.results import Response, Result
+from dsdb_cli.output.table import counted, size_text
 from dsdb_cli.shell import suggestions
 from dsdb_cli.shell.delete_preview import drops_of, previews_of
 from dsdb_cli.shell.help_texts import NO_ROWS
+from dsdb_cli.shell.retention_preview import RetentionChange, retention_changes_of
 from dsdb_cli.shell.session import Session
 from dsdb_cli.shell.statements import split_statements
 from dsdb_cli.terminal import shown
 
 _LOOKUP_TIMEOUT_S = 2.0
+_WITHOUT_PREVIEW = "may remove data. Run it without a preview?"
 
 
 class TerminalSession(Session):
@@ -27,6 +30,8 @@ class TerminalSession(Session):
             self._confirm_delete(previews)
         for drop in drops_of(text):
             self._confirm(f"{shown(drop)} removes data. Run it?")
+        for change in retention_changes_of(text):
+            self._confirm_retention(change)
         response = self._send(text)
         if not self._is_for_reading:
             self._show(response)
@@ -74,6 +79,41 @@ class TerminalSession(Session):
             self._print("The preview was interrupted.")
             is_complete = False
         self._confirm("Delete permanently?" if is_complete else "Run the delete without a preview?")
+
+    def _confirm_retention(self, change: RetentionChange) -> None:
+        """Show what a shorter duration or a size limit would delete. Raises ShellError unless the user confirms it."""
+        try:
+            question = self._retention_question(change)
+        except KeyboardInterrupt:
+            self._print("The preview was interrupted.")
+            question = _WITHOUT_PREVIEW
+        if question is not None:
+            self._confirm(f"{shown(change.statement)} {question}")
+
+    def _retention_question(self, change: RetentionChange) -> str | None:
+        """Print the preview of a change and return the question about it, or None if the change is harmless."""
+        if change.preview is None:
+            return _WITHOUT_PREVIEW
+        policies = self._send(f"SHOW RETENTION POLICIES ON {change.database}").records()
+        shortens = change.shortens(next((one["duration"] for one in policies if one["name"] == change.policy), None))
+        if not shortens and not change.limits_size:
+            return None
+        response = self._send(change.preview)
+        if error := response.first_error():
+            self._print(f"No preview is available: {shown(error)}")
+            return _WITHOUT_PREVIEW
+        *groups, total = response.records()
+        if groups:
+            before, after = int(total["bytes"]), int(total["bytes_after"])
+            self._print(
+                f"The change would delete {counted(len(groups), 'shard group')} with {size_text(before - after)} of "
+                f"{size_text(before)}: all points before {shown(groups[-1]['end_time'])}."
+            )
+            return "removes data. Run it?"
+        if shortens:
+            self._print(f"No points would be deleted now. Later, they are deleted after {shown(change.duration)}.")
+            return "shortens the retention period. Run it?"
+        return None
 
     def _confirm(self, question: str) -> None:
         assert self._ask is not None

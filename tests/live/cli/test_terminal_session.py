@@ -103,6 +103,34 @@ def test_drops_are_confirmed(shell: Terminal, daemon: Daemon) -> None:
         assert (["spare"] in daemon.rows("SHOW DATABASES")) == is_kept
 
 
+def test_a_shorter_retention_period_is_previewed_and_confirmed(shell: Terminal, daemon: Daemon) -> None:
+    def duration() -> str:
+        return daemon.rows("SHOW RETENTION POLICIES ON aging")[0][1]
+
+    daemon.rows("CREATE DATABASE aging")
+    assert daemon.write("m v=1 1\nm v=2 1000000\nm v=3", db="aging", precision="s").status == 204
+    alter = "ALTER RETENTION POLICY autogen ON aging"
+    for clauses in ("DURATION 30d", "DOWNSAMPLE TO 1h AFTER 10d DURATION 30d"):
+        enter(shell, f"{alter} {clauses}", "would delete 2 shard groups with ", "removes data. Run it? [y/N] ")
+        enter(shell, "", "nothing was deleted")
+    assert "all points before 1970-01-19T00:00:00Z." in shell.screen
+    enter(shell, f"{alter} DURATION 1m", "No preview is available: retention policy", "without a preview? [y/N] ")
+    enter(shell, "n", "nothing was deleted")
+    assert duration() == "0s"
+    enter(shell, f"{alter} DURATION 5000w", "No points would be deleted now.", "[y/N] ")
+    enter(shell, "y")
+    assert duration() == "840000h0m0s"
+    asked = shell.screen.count("[y/N]")
+    for harmless in ("DURATION 5000w", "DURATION 6000w", "SHARD DURATION 1d", "DURATION INF", "MAX SIZE 1GB"):
+        enter(shell, f"{alter} {harmless}; SELECT count(v) FROM aging..m", "name: m")
+    assert (shell.screen.count("[y/N]"), duration()) == (asked, "0s")
+
+    for words, stdin in ((["-execute", f"{alter} DURATION 60d"], ""), ([], f"{alter} DURATION 30d\n")):
+        finished = run_cli("-host", daemon.address, *words, stdin=stdin)
+        assert (finished.returncode, finished.stdout, finished.stderr) == (0, "", "")
+    assert duration() == "720h0m0s"
+
+
 def test_control_characters_are_shown_as_text(shell: Terminal) -> None:
     shell.send("SELECT * FROM od\t")
     shell.expect(r"\u202e")
