@@ -363,6 +363,13 @@ def _bootstrap(node: LocalNode) -> Bootstrap:
     )
 
 
+def _log_ignored_join(node: LocalNode) -> None:
+    if node.join and node.config.host_process.is_first and node.config.cluster_file is None:
+        log.info(
+            "-join is ignored: this node belongs to a cluster", cluster_id=node.cluster_id, join=",".join(node.join)
+        )
+
+
 async def _run_member(
     services: Services, network: Network, applications: Applications, inputs: Inputs, provisioning: Provisioning
 ) -> None:
@@ -372,15 +379,8 @@ async def _run_member(
         # Store nothing until the node has an identity, so that every data directory can be attributed to a node.
         node.identity = await bootstrap.choose()
         await asyncio.to_thread(marks.open, node.identity)
-    elif (
-        node.join
-        and node.config.host_process.is_first
-        and node.config.cluster_file is None
-        and node.identity.tcp_addr == node.addresses.tcp
-    ):
-        log.info(
-            "-join is ignored: this node belongs to a cluster", cluster_id=node.cluster_id, join=",".join(node.join)
-        )
+    elif node.identity.tcp_addr == node.addresses.tcp:
+        _log_ignored_join(node)
     await confirm_move(node, marks)
     await services.event_journal.open()
     async with asyncio.TaskGroup() as group:
