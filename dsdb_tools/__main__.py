@@ -28,6 +28,10 @@ def main(arguments: list[str]) -> int:
             from dsdb_tools.offline import program as offline
 
             return offline.main(flags)
+        case ["upload", *job]:
+            from dsdb_tools import upload
+
+            return upload.main(job)
         case ["report" | "doctor", *_]:
             from dsdb_tools.diagnosis import program as diagnosis
 

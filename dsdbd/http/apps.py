@@ -19,6 +19,7 @@ from dsdbd.http.api.prometheus.remote_read import RemoteReadHandler
 from dsdbd.http.api.prometheus.remote_write import RemoteWriteHandler
 from dsdbd.http.api.rewrites import RewritesHandler
 from dsdbd.http.api.sql.handler import SqlHandler
+from dsdbd.http.api.uploads import Uploads
 from dsdbd.http.api.v2.handlers import V2Routes, reject_unsupported
 from dsdbd.http.api.v2.query import FluxHandler
 from dsdbd.http.api.writes.formats import V2Format
@@ -87,6 +88,8 @@ class Applications:
         self._cluster_admin = ClusterAdmin(services, self.auth)
         self._loss_admin = LossAdmin(services.node, self.auth)
         self._backup = BackupRoutes(services, self.auth)
+        for_imports = {"/query": self._query, "/write": self._write.serve(LINE_PROTOCOL)}
+        self._uploads = Uploads(node, self.auth, for_imports, private_socket)
         self._debug = DebugPages(services, self.auth, self._stats)
 
     def _realm(self) -> str:
@@ -210,6 +213,8 @@ class Applications:
             web.get("/api/v3/query_sql", self._sql.v3, allow_head=False),
             web.post("/api/v3/query_sql", self._sql.v3),
             web.post(FLIGHT_SERVICE + "/{method}", self._serve_flight),
+            web.get("/import", self._uploads, allow_head=False),
+            web.post("/import", self._uploads),
             web.get("/rewrites", self._rewrites, allow_head=False),
             web.post("/rewrites", self._rewrites),
             web.route("*", "/api/{generation:v[23]}/{path:.*}", reject_unsupported),

@@ -1,4 +1,4 @@
-"""Serves the backup API without authentication on a Unix socket that only the daemon's account can open."""
+"""Serves routes for the node's own backups and imports on a Unix socket that only the daemon's account can open."""
 
 from __future__ import annotations
 

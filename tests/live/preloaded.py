@@ -167,7 +167,7 @@ def start_module(
 def sql_worker_control() -> socket.socket:
     """Return the control socket of the process that forks SQL workers. Other processes may use it too."""
     # Libraries read their settings on import.
-    environ = importlib.import_module("dsdbd.sql.execution.worker_process")._environment("")
+    environ = importlib.import_module("dsdbd.sql.execution.worker_setup").worker_environment("")
     added = {name: environ[name] for name in sorted(environ.keys() - os.environ.keys() - {"TMPDIR", "PYTHONPATH"})}
     return _preloaded_with("tests.live.sql.preloaded_worker", **added).control
 

@@ -15,16 +15,15 @@ import msgspec
 
 from dsdbd.limits import MAX_SQL_ROW_BYTES, SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql import protocol
+from dsdbd.sql.execution.worker_setup import worker_environment
 from dsdbd.sql.interface import SqlError
 from dsdbd.system.memory.usage import private_memory_bytes
-from dsdbd.system.process.interpreter import module_command, module_environment
+from dsdbd.system.process.interpreter import module_command
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-_PRIVATE_VARIABLES = ("DSDB", "INFLUX", "AWS_", "CREDENTIALS_DIRECTORY", "NOTIFY_SOCKET")
-"""Prefixes of the environment variables that are hidden from SQL workers, as they may hold settings or secrets."""
 _SOCKET_BUFFER_BYTES = 4 << 20
 _STARTUP_TIMEOUT_S = 60.0
 _EXIT_TIMEOUT_S = 10.0
@@ -67,7 +66,7 @@ class WorkerProcess:
                     [*module_command("dsdbd.sql.worker"), *arguments],
                     stdin=subprocess.DEVNULL,
                     pass_fds=[theirs.fileno()],
-                    env=_environment(setup.temp_dir),
+                    env=worker_environment(setup.temp_dir),
                     start_new_session=True,
                 )
             except OSError:
@@ -173,14 +172,3 @@ class WorkerProcess:
             f"the SQL worker process terminated while running this statement ({cause}); other statements and the "
             f"stored data are not affected. If this happens again, {advice}"
         )
-
-
-def _environment(temp_dir: str) -> dict[str, str]:
-    return module_environment(hidden_prefixes=_PRIVATE_VARIABLES) | {
-        "TMPDIR": temp_dir,
-        # By default the allocators retain freed memory, which would count against the limit.
-        "ARROW_DEFAULT_MEMORY_POOL": "system",
-        "DUCKDB_JE_MALLOC_CONF": "narenas:1,dirty_decay_ms:100,muzzy_decay_ms:0",
-        "MALLOC_ARENA_MAX": "1",
-        "OPENBLAS_NUM_THREADS": "1",
-    }

@@ -17,6 +17,7 @@ from dsdbd.system.installation.config_discovery import find_service
 from dsdbd.system.installation.service_settings import FILE_VARIABLE
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 from dsdbd.system.process.control_group import cpu_count
+from dsdbd.system.process.interpreter import module_environment
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -28,6 +29,8 @@ WORKER_BYTES = 56 << 20
 """The memory usage of an idle worker."""
 _MIN_STATEMENT_BYTES = 32 << 20
 _MIN_BYTES_PER_THREAD = 64 << 20
+_PRIVATE_VARIABLES = ("DSDB", "INFLUX", "AWS_", "CREDENTIALS_DIRECTORY", "NOTIFY_SOCKET")
+"""Prefixes of the environment variables that are hidden from SQL workers, as they may hold settings or secrets."""
 _FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "DSDB_PASSWORD_FILE", "AWS_SHARED_CREDENTIALS_FILE")
 
 
@@ -91,6 +94,18 @@ def hidden_paths(config: Config) -> list[Path]:
     if config.source is not None and (service := find_service(config.source, {})):
         paths.add(service.settings_file)
     return sorted(path for path in paths if path != config.sql.functions_file)
+
+
+def worker_environment(temp_dir: str) -> dict[str, str]:
+    """Return the environment of a confined process, which has none of the daemon's settings."""
+    return module_environment(hidden_prefixes=_PRIVATE_VARIABLES) | {
+        "TMPDIR": temp_dir,
+        # By default the allocators retain freed memory, which would count against the limit.
+        "ARROW_DEFAULT_MEMORY_POOL": "system",
+        "DUCKDB_JE_MALLOC_CONF": "narenas:1,dirty_decay_ms:100,muzzy_decay_ms:0",
+        "MALLOC_ARENA_MAX": "1",
+        "OPENBLAS_NUM_THREADS": "1",
+    }
 
 
 def _paths_in(value: object) -> Iterator[Path]:

@@ -75,6 +75,8 @@ TABLE = {
     "POST /arrow.flight.protocol.FlightService/{method}": Rule(USERS, 400),  # see flight/test_statuses.py
     "POST /opentelemetry.proto.collector.metrics.v1.MetricsService/Export": Rule(USERS, 400),
     "POST /opentelemetry.proto.collector.{signal}.v1.{service}/Export": Rule(USERS, 404),
+    "GET /import": Rule(ADMINS),
+    "POST /import": Rule(ADMINS, 400),
     "GET,POST /rewrites": Rule(READERS, 200, "db={db}"),
     "POST /api/v1/prom/read": Rule(READERS, 200, "db={db}", b"\0"),
     **{
