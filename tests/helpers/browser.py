@@ -267,7 +267,14 @@ class Page:
         """Select a value in a drop-down list."""
         found = f"document.querySelector({json.dumps(selector)})"
         self.until(found, f"{selector} is there")
-        self.js(f"{found}.value = {json.dumps(value)}; {found}.dispatchEvent(new Event('change'))")
+        self.js(f"{found}.value = {json.dumps(value)}; {found}.dispatchEvent(new Event('change', {{bubbles: true}}))")
+
+    def attach(self, selector: str, path: Path) -> None:
+        """Choose a file in a file input."""
+        found = f"document.querySelector({json.dumps(selector)})"
+        self.until(found, f"{selector} is there")
+        element = self.command("Runtime.evaluate", expression=found)["result"]["objectId"]
+        self.command("DOM.setFileInputFiles", files=[str(path)], objectId=element)
 
     def mouse(self, kind: str, x: float, y: float) -> None:
         """Move, press or release the mouse at a point of the window."""

@@ -7,7 +7,7 @@ import re
 
 from dsdbd.http.page.assets import FILES, read_assets
 
-MAX_PAGE_BYTES = 250_000
+MAX_PAGE_BYTES, MAX_FIRST_VIEW_BYTES = 300_000, 55_000
 ASSETS = read_assets(FILES)
 
 
@@ -46,6 +46,7 @@ def test_index_preloads_all_modules_of_first_view() -> None:
             left += [str((FILES / path).parent.joinpath(target).resolve().relative_to(FILES)) for target in imported]
     index = ASSETS["index.html"].content.decode()
     assert set(re.findall(r'(?:modulepreload" href|module" src)="page/([^"]+)"', index)) == needed
+    assert sum(len(ASSETS[path].content) for path in needed) < MAX_FIRST_VIEW_BYTES
 
 
 def test_assets_use_no_html_injection_or_external_resources() -> None:

@@ -23,6 +23,12 @@ export function keepLogin(name, password) {
   document.dispatchEvent(new Event("login"));
 }
 
+/** Returns a warning that users and tokens have no effect, or false if the node has required a login. */
+export function openAccessNotice() {
+  return !authorization() && notice("warning", "Authentication is disabled, so every client has full access. To enforce users and tokens, ",
+    h("a", {href: "#users"}, "create an administrator"), ", set auth-enabled = true under [http] in the configuration of every node, and restart them.");
+}
+
 export function logOut() {
   sessionStorage.removeItem(KEY);
   location.reload();

@@ -10,11 +10,14 @@ import {zoneSelector} from "./zone.js";
 const VIEWS = {
   "": {title: "Start", load: () => import("./home/home.js")},
   explore: {title: "Explore", load: () => import("./explore/explore.js")},
+  add: {title: "Add data", load: () => import("./adding/adding.js")},
+  settings: {title: "Settings", load: () => import("./databases/settings.js")},
   cluster: {title: "Cluster", load: () => import("./cluster/cluster.js")},
   now: {title: "Now", load: () => import("./now/now.js")},
   storage: {title: "Storage", load: () => import("./reports/storage.js")},
   queries: {title: "Queries", load: () => import("./reports/queries.js")},
   events: {title: "Events", load: () => import("./reports/events.js")},
+  users: {title: "Users", load: () => import("./users/users.js")},
   tokens: {title: "Tokens", load: () => import("./tokens/tokens.js")},
 };
 const HEALTH_S = 15;

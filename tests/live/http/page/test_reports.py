@@ -54,6 +54,10 @@ def test_each_problem_is_found_within_three_clicks(cluster, page):
     assert column(page, TAGS, "Tag")[0].startswith("request_id")
     assert int(column(page, TAGS, "Values")[0].replace(",", "")) == pytest.approx(5000, rel=0.1)
     assert third.address in column(page, "Disks", "Node")
+    assert "The tag request_id of requests" in page.text()
+    page.click_text("preview their deletion")
+    page.wait_text("5,000")
+    page.click_text("Storage")
     page.click("[name=find]")
     page.write("request_id")
     assert column(page, "Measurements", "Measurement") == ["requests"]
@@ -159,3 +163,16 @@ def test_disabled_sql_is_explained_and_the_view_reconnects(cluster, page):
     node.start()
     page.wait_text("Total time")
     assert "could not be read" not in page.text()
+
+
+def test_internal_statistics_are_listed_only_on_request(cluster, page):
+    node = cluster.add().start()
+    for database, count in (("_internal", 30), ("home", 1)):
+        node.query(f"CREATE DATABASE {database}")
+        assert node.write("\n".join(f"{database}{n},tag=a v=1" for n in range(count)), db=database).status == 204
+    page.open(node.url("/#storage"))
+    assert column(page, "Measurements", "Database") == column(page, TAGS, "Database") == ["home"]
+    assert sorted(column(page, "Databases", "Database")) == ["_internal", "home"]
+    assert "Each value creates a series" not in page.text()
+    page.choose("[name=database]", "_internal")
+    assert set(column(page, "Measurements", "Database")) == {"_internal"}

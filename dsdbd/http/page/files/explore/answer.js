@@ -24,11 +24,13 @@ const MOST_CURVES = 1000;
 const INTERRUPTED = "A change was interrupted. It is not rolled back, and may still complete. Check its effect.";
 
 /**
- * Creates the result panel. `on.view(name)` is called when the user selects another format, `on.range(range)` when the
+ * Creates the result panel, which also shows the element `controls`.
+ *
+ * `on.view(name)` is called when the user selects another format, `on.range(range)` when the
  * user selects another time range, and `on.names()` when a statement may have changed the schema. `on.cancel()` is
- * called when the user cancels a query.
+ * called when the user cancels a query, and `on.query(text)` when the user accepts a correction.
  */
-export function makeAnswer(on, leaving) {
+export function makeAnswer(on, controls, leaving) {
   const choice = h("div", {class: "choice", role: "group", "aria-label": "Show as"}, VIEWS.map(([name, label]) =>
     h("button", {type: "button", "data-as": name, onclick: () => on.view(name)}, label)));
   const chart = makeChart("Result", {height: 380, onRange: (from, to) => on.range({from, to}), signal: leaving});
@@ -37,7 +39,7 @@ export function makeAnswer(on, leaving) {
   const warnings = h("div", {class: "warnings"});
   const details = h("div", {class: "details"});
   const element = h("section", {class: "card answer", "aria-label": "Result", hidden: true},
-    h("div", {class: "row"}, choice, facts), warnings, content, details);
+    h("div", {class: "row"}, choice, controls, facts), warnings, content, details);
   const tables = makeTables(leaving);
   const cancelButton = h("button", {type: "button", disabled: true, onclick: cancel}, "Cancel");
   /** `requests` covers the query, its plan and downloads. `running` covers only the query, which a refresh replaces. */
@@ -105,7 +107,7 @@ export function makeAnswer(on, leaving) {
     } catch (error) {
       if (signal.aborted) return makesChanges;
       showView(state.as);
-      showNotice("error", error.message, marked(query.text, query.errorOffset?.(error) ?? -1));
+      showNotice("error", error.message, marked(query.text, query.errorOffset?.(error) ?? -1), correction(state));
     } finally {
       if (!signal.aborted) element.removeAttribute("aria-busy");
     }
@@ -199,7 +201,8 @@ export function makeAnswer(on, leaving) {
   /**
    * Shows an empty result with the timestamp of the newest point, because imported data is often older than the range.
    */
-  async function showNothing(query, signal, {db, range, influxql}) {
+  async function showNothing(query, signal, state) {
+    const {db, range, influxql} = state;
     const statement = LANGUAGES.influxql.hasRange(influxql) && newestPoint(influxql);
     const [newest] = statement ? await rows(statement, {db, epoch: "ms", read_only: "true", signal}).catch(() => []) : [];
     signal.throwIfAborted();
@@ -211,8 +214,14 @@ export function makeAnswer(on, leaving) {
       document.addEventListener("timezone", () => put(time, timeText(newest.time)), {signal});
       put(content, notice("info", "No points in this time range. The newest point is at ", time, ". ",
         h("button", {type: "button", onclick: () => on.range(around)}, "Show it")));
-    } else put(content, notice("info", query.nothing));
+    } else put(content, notice("info", query.nothing, correction(state)));
     return ["no rows"];
+  }
+
+  function correction({lang, q}) {
+    const found = LANGUAGES[lang].correctionOf?.(q);
+    return found && h("div", {class: "correction"}, `${found.reason} Did you mean:`, h("pre", {}, found.corrected),
+      h("button", {type: "button", onclick: () => on.query(found.corrected)}, "Run this query"));
   }
 
   function showDetails(query) {

@@ -1,9 +1,10 @@
 /** Shows what destructive InfluxQL statements would remove, and asks the user to confirm them. */
 
+import {policyPreview} from "../databases/preview.js";
 import {h, notice, put} from "../dom.js";
 import {counted} from "../format.js";
 import {rowsOf} from "../server.js";
-import {stepsOf} from "./influxql.js";
+import {limitsPolicy, stepsOf} from "./influxql.js";
 import {firstRows} from "./rows.js";
 import {makeTables} from "./table.js";
 
@@ -11,7 +12,7 @@ import {makeTables} from "./table.js";
 export async function confirmChange(place, {db, q}, signal, cancel) {
   const steps = stepsOf(q);
   const parts = [];
-  for (const {text, explain} of steps) parts.push(h("pre", {}, text), explain && await preview(explain, db, signal));
+  for (const {text, explain} of steps) parts.push(h("pre", {}, text), await previewOf(text, explain, db, signal));
   signal.throwIfAborted();
   return new Promise((resolve, reject) => {
     signal.addEventListener("abort", () => reject(signal.reason));
@@ -28,15 +29,16 @@ export async function confirmChange(place, {db, q}, signal, cancel) {
   });
 }
 
-async function preview(statement, db, signal) {
+async function previewOf(text, explain, db, signal) {
   try {
-    const found = await firstRows(statement, {db, read_only: "true", signal});
+    if (!explain) return limitsPolicy(text) && await policyPreview(text, signal);
+    const found = await firstRows(explain, {db, read_only: "true", signal});
     const [total] = rowsOf({series: found.series.filter(({name}) => name === "total")});
     const tables = makeTables(signal);
     tables.show({...found, series: found.series.filter(({name, values}) => values.length && name !== "total")});
     return [
       h("p", {}, h("b", {}, `Deletes ${counted(total.points, "point")} from ${counted(total.series, "series", "series")}.`)),
-      found.warnings.map((text) => notice("warning", text)), tables.element,
+      found.warnings.map((one) => notice("warning", one)), tables.element,
     ];
   } catch (error) {
     signal.throwIfAborted();

@@ -2,6 +2,7 @@
 
 import {noteAddress} from "../address.js";
 import {h, notice, put} from "../dom.js";
+import {select} from "../forms.js";
 import {partOf, repeat} from "../repeat.js";
 import {holdsSecret} from "../passwords.js";
 import {makeAnswer} from "./answer.js";
@@ -11,6 +12,8 @@ import {languageOf, LANGUAGES, rememberLanguage} from "./languages/languages.js"
 import {makeNames} from "./names.js";
 import {makeRangeBar, rangeOf} from "./range.js";
 import {makeSchema} from "./schema.js";
+
+const AGGREGATES = [["", "raw points"], ["mean", "mean"], ["min", "minimum"], ["max", "maximum"], ["sum", "sum"], ["count", "count"]];
 
 export async function show(root, params, signal) {
   const state = {
@@ -27,8 +30,15 @@ export async function show(root, params, signal) {
     state.db = await schema.load(state.db);
     if (!signal.aborted) note(false);
   };
+  const aggregate = select("aggregate", AGGREGATES);
+  const aggregating = h("label", {class: "aggregate"}, "Aggregate ", aggregate);
+  aggregate.addEventListener("change", () => {
+    if (isPicked(state.q)) picked.aggregate = aggregate.value;
+    write(language().aggregateOf(state.q).withName(aggregate.value));
+  });
   const answer = makeAnswer({
     names: loadNames,
+    query: write,
     cancel() {
       // A refresh would start the query again.
       live.abort();
@@ -39,7 +49,7 @@ export async function show(root, params, signal) {
     },
     view: (as) => change({as}, false),
     range: (range) => (hasRange() ? change({range, zoom: null}) : change({zoom: [range.from, range.to]}, false)),
-  }, signal);
+  }, aggregating, signal);
   const editor = makeEditor(names, state, (q) => change({q, zoom: null}, true, true));
   const bar = makeRangeBar((range) => change({range, zoom: null}), (live) => change({live}, false));
   const schema = makeSchema(names, state, {
@@ -70,15 +80,17 @@ export async function show(root, params, signal) {
     Object.entries(LANGUAGES).map(([name, {label}]) =>
       h("button", {type: "button", "data-lang": name, onclick: () => switchTo(name)}, label)));
   let live = null;
-  /** The last selection in the tree: the arguments of `fieldQuery`, and the tag values that were clicked afterwards. */
+  /** The last selection in the tree: the arguments of `fieldQuery`, and the tag values and aggregate chosen since. */
   let picked = null;
   const isPicked = (text) => picked && text === pickedQuery(language());
 
-  function pickedQuery({fieldQuery, tagFilter}) {
+  function pickedQuery({fieldQuery, aggregateOf, tagFilter}) {
+    const plain = fieldQuery(...picked.field);
+    const own = picked.aggregate !== undefined && aggregateOf(plain);
     return picked.toggles.reduce((text, [tag, value]) => {
       const filter = tagFilter(text, tag, picked.field[1]);
       return filter ? toggled(filter, value) : text;
-    }, fieldQuery(...picked.field));
+    }, own ? own.withName(picked.aggregate) : plain);
   }
 
   /** Switches the language. A query from the tree is translated; any other text remains in the editor without running. */
@@ -126,6 +138,10 @@ export async function show(root, params, signal) {
     bar.show(state.range, state.live);
     fillHistory();
     schema.showSelected();
+    const current = language().aggregateOf(state.q);
+    aggregating.hidden = !current;
+    aggregate.value = current?.name;
+    schema.fold(Boolean(state.q));
     if (!state.q) {
       hint.textContent = mayChange ? "Type a query, or select a measurement." : "";
       answer.hide();
@@ -156,6 +172,7 @@ export async function show(root, params, signal) {
   document.addEventListener("keydown", (event) => {
     if (event.key !== "/" || event.ctrlKey || event.target.closest("input, textarea, select")) return;
     event.preventDefault();
+    schema.fold(false);
     schema.search.focus();
   }, {signal});
   document.addEventListener("timezone", () => bar.show(state.range, state.live), {signal});

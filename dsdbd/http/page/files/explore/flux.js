@@ -3,6 +3,7 @@
 import {curvesOf} from "../charts/curves.js";
 import {intervalOf, seconds} from "./influxql.js";
 
+const SOURCE = "from(bucket: v.bucket)\n  |> range(start: v.timeRangeStart, stop: v.timeRangeStop)";
 const STRING = /"(?:\\.|[^"\\])*"/g;
 const FILTER = /\s*\|>\s*filter\(fn:\s*\(r\)\s*=>((?:"(?:\\.|[^"\\])*"|[^"()])*)\)/g;
 const CELL = /,("(?:[^"]+|"")*"|[^,]*)/g;
@@ -11,13 +12,20 @@ const KINDS = {long: "number", unsignedLong: "number", double: "number", "dateTi
 const literal = (text) => `"${text.replace(/["\\]|\$(?=\{)/g, "\\$&").replaceAll("\n", "\\n")}"`;
 const unquoted = (text) => text.slice(1, -1).replace(/\\(.)/g, (_, one) => (one === "n" ? "\n" : one));
 const filter = (condition) => `\n  |> filter(fn: (r) => ${condition})`;
+const windowed = (name) => name && `\n  |> aggregateWindow(every: v.windowPeriod, fn: ${name}, createEmpty: false)`;
 const isBound = (name) => name === "_start" || name === "_stop";
 
 /** Returns the query that charts a field. The retention policy is part of `v.bucket`. */
 export function fieldQuery(policy, measurement, {fieldKey, fieldType}) {
-  return "from(bucket: v.bucket)\n  |> range(start: v.timeRangeStart, stop: v.timeRangeStop)" +
-    filter(`r._measurement == ${literal(measurement)} and r._field == ${literal(fieldKey)}`) +
-    (/string|boolean/.test(fieldType) ? "" : "\n  |> aggregateWindow(every: v.windowPeriod, fn: mean, createEmpty: false)");
+  return SOURCE + filter(`r._measurement == ${literal(measurement)} and r._field == ${literal(fieldKey)}`) +
+    windowed(/string|boolean/.test(fieldType) ? "" : "mean");
+}
+
+/** Implements `aggregateOf` (see languages.js). */
+export function aggregateOf(text) {
+  const name = ["mean", "min", "max", "sum", "count", ""].find((one) => text.endsWith(windowed(one)));
+  const start = text.slice(0, text.length - windowed(name).length);
+  return start.replace(FILTER, "") === SOURCE && {name, withName: (other) => start + windowed(other)};
 }
 
 /** Implements `tagFilter` (see languages.js). The values of a tag have their own filter, after that of the measurement. */

@@ -8,7 +8,7 @@ const UNITS_S = {s: 1, m: 60, h: 3600, d: 86_400, w: 604_800};
 const INTERVALS = ["1s", "2s", "5s", "10s", "15s", "30s", "1m", "2m", "5m", "10m", "15m", "30m", "1h", "2h", "3h", "6h",
   "12h", "1d", "2d", "1w", "4w", "13w", "52w"];
 const BUCKETS = 300;
-const SYNTAX = {
+export const SYNTAX = {
   identifier, literal,
   quoted: /'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"|[“”„][^"“”„\n]*["“”„]|[‘’‚][^'‘’‚\n]*['‘’‚]/y,
   regex: /\/(?:\\\/|[^/\n])*\//y,
@@ -73,6 +73,13 @@ export function stepsOf(text) {
   });
 }
 
+/** Returns whether a statement sets a limit of a retention policy, and one EXPLAIN can show all that it deletes. */
+export function limitsPolicy(text) {
+  const words = tokensOf(text, SYNTAX).map(({word}) => (word[0] === '"' ? "" : word)).join(" ");
+  const limits = /(?<!SHARD) DURATION (?!INF)| MAX SIZE (?!OFF)/.test(words);
+  return words.startsWith("ALTER RETENTION POLICY ") && (limits ? !words.includes(" DOWNSAMPLE ") : words.includes(" DOWNSAMPLE TO "));
+}
+
 /** Returns a statement that finds the newest point that a SELECT would read without `$timeFilter`, or null. */
 export function newestPoint(text) {
   const clauses = clausesOf(tokensOf(text, SYNTAX), SYNTAX);
@@ -92,3 +99,15 @@ export function fieldQuery(policy, measurement, field) {
 }
 
 export const tagFilter = (text, key, measurement) => whereFilter(SYNTAX, text, key, measurement);
+
+const NAME = String.raw`(?:\*|"(?:\\.|[^"\\])*")`;
+const CHART = new RegExp(String.raw`^SELECT (?:(mean|min|max|sum|count)\((${NAME})\)(?: AS \2)?|(${NAME}))( FROM .*\$timeFilter.* GROUP BY )` +
+  String.raw`(?:time\(\$interval\), )?(${NAME}(?:, ${NAME})*)(?: fill\(none\))?( SLIMIT \d+|)$`, "s");
+
+/** Implements `aggregateOf` (see languages.js). */
+export function aggregateOf(text) {
+  const [found, name = "", argument, field = argument, middle, tags, end] = CHART.exec(text) ?? [];
+  return found && {name, withName: (other) => (other
+    ? `SELECT ${other}(${field})${field === "*" ? "" : ` AS ${field}`}${middle}time($interval), ${tags} fill(none)${end}`
+    : `SELECT ${field}${middle}${tags}${end}`)};
+}

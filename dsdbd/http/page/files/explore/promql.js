@@ -56,6 +56,14 @@ export function fieldQuery(_policy, measurement, {fieldKey}) {
   return seriesName({__name__: fieldKey === "value" ? measurement : `${measurement}_${fieldKey}`});
 }
 
+/** Implements `aggregateOf` (see languages.js). */
+export function aggregateOf(text) {
+  const [, name = "", selector = text] = /^(avg|min|max|sum|count)_over_time\((.*)\[\$interval\]\)$/s.exec(text) ?? [];
+  return /^(?=[A-Za-z_:{])[\w:]*(?:\{[^}]*\})?$/.test(codeOf(selector)) && {
+    name: name.replace("avg", "mean"), withName: (other) => (other ? `${other.replace("mean", "avg")}_over_time(${selector}[$interval])` : selector),
+  };
+}
+
 /** Implements `tagFilter` (see languages.js) for every selector of the measurement's metrics. */
 export function tagFilter(text, key, measurement) {
   const selectors = selectorsOf(text).filter(({metric}) => `${metric}_`.startsWith(`${measurement}_`));

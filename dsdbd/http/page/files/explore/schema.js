@@ -17,7 +17,10 @@ export function makeSchema(names, {db, rp}, on) {
     type: "search", placeholder: "Find measurements", "aria-label": "Find measurements", "aria-keyshortcuts": "/",
   });
   const list = h("ul", {class: "tree"});
-  const element = h("section", {class: "card schema", "aria-label": "Data"}, search, list);
+  // On a narrow screen, the tree is above the result, so it is folded while there is a query.
+  const toggle = h("button", {type: "button", class: "quiet toggle", onclick: () => fold(toggle.ariaExpanded === "true")}, "Databases and fields");
+  const fold = (isFolded) => toggle.setAttribute("aria-expanded", String(!isFolded));
+  const element = h("section", {class: "card schema", "aria-label": "Data"}, toggle, search, list);
   let chosen = db;
   /**
    * `policy` is the selected retention policy (empty for the default); `shownPolicy` filters the list (empty for all).
@@ -37,7 +40,7 @@ export function makeSchema(names, {db, rp}, on) {
       }, name),
       name === chosen && h("div", {class: "content", "aria-live": "polite"}))));
     if (!databases.length) {
-      put(list, h("li", {class: "hint"}, "No databases yet. ", h("a", {href: "#"}, "Write the first point")));
+      put(list, h("li", {class: "hint"}, "No databases yet. ", h("a", {href: "#add"}, "Add data")));
     }
     await showContent();
     return chosen;
@@ -150,5 +153,5 @@ export function makeSchema(names, {db, rp}, on) {
     timer = setTimeout(showContent, PAUSE_MS);
   });
   const showError = ({message}) => put(list, h("li", {}, notice("error", message)));
-  return {element, search, showSelected, showError, load: showDatabases};
+  return {element, search, fold, showSelected, showError, load: showDatabases};
 }

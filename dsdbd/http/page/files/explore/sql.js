@@ -36,6 +36,16 @@ export function fieldQuery(policy, measurement, {fieldKey, fieldType}, tags) {
   return `SELECT ${columns.join(", ")}\nFROM ${table} WHERE $timeFilter${isMean ? " GROUP BY ALL" : ""} ORDER BY 1`;
 }
 
+const CHART = /^SELECT (?:time_bucket\(\$interval, time\) AS )?time, ((?:(?:"[^"]*")+, )*)(?:(avg|min|max|sum|count)\(((?:"[^"]*")+)\) AS \3|((?:"[^"]*")+))(\sFROM .*?)(?: GROUP BY ALL)? ORDER BY 1$/s;
+
+/** Implements `aggregateOf` (see languages.js). */
+export function aggregateOf(text) {
+  const [found, keys, name = "", argument, field = argument, rest] = CHART.exec(text) ?? [];
+  return found && {name: name.replace("avg", "mean"), withName: (other) => (other
+    ? `SELECT time_bucket($interval, time) AS time, ${keys}${other.replace("mean", "avg")}(${field}) AS ${field}${rest} GROUP BY ALL ORDER BY 1`
+    : `SELECT time, ${keys}${field}${rest} ORDER BY 1`)};
+}
+
 export const tagFilter = (text, key, measurement) => whereFilter(SYNTAX, text, key, measurement);
 
 /**

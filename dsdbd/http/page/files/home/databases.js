@@ -1,14 +1,13 @@
 /** The list of databases. */
 
 import {addressOf} from "../address.js";
+import {secondsOf} from "../databases/period.js";
 import {h} from "../dom.js";
 import {counted, duration, wholeNumber} from "../format.js";
 import {INTERNAL} from "./facts.js";
 
-const GO_UNITS_S = {h: 3600, m: 60, s: 1};
-
 /** Returns a table of the databases whose names contain `part`, ignoring case. `contents` holds their details. */
-export function databaseTable(names, contents, part) {
+export function databaseTable(names, contents, part, isAdministrator) {
   const found = names.filter((name) => name.toLowerCase().includes(part.toLowerCase()));
   if (!found.length) return h("p", {class: "hint"}, `No database has "${part}" in its name.`);
   return h("div", {class: "scroll databases"}, h("table", {},
@@ -18,7 +17,8 @@ export function databaseTable(names, contents, part) {
       h("td", {class: "text"}, h("a", {href: addressOf("explore", {db: name})}, name),
         name === INTERNAL && h("span", {class: "hint"}, " internal statistics")),
       h("td", {class: "number"}, wholeNumber(contents.get(name)?.measurements)),
-      h("td", {}, retention(contents.get(name)?.policies)),
+      h("td", {}, retention(contents.get(name)?.policies), " ",
+        isAdministrator && h("a", {href: addressOf("settings", {db: name}), "aria-label": `Settings of ${name}`}, "Settings")),
       h("td", {}, h("a", {href: addressOf("storage", {database: name})}, "Size and series")))))));
 }
 
@@ -33,7 +33,6 @@ export function retention(policies) {
 }
 
 function kept(text) {
-  const parts = [...text.matchAll(/(\d+)([hms])/g)];
-  const seconds = parts.reduce((sum, [, number, unit]) => sum + Number(number) * GO_UNITS_S[unit], 0);
+  const seconds = secondsOf(text);
   return seconds ? duration(seconds) : "infinite";
 }

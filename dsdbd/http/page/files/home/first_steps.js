@@ -2,6 +2,7 @@
 
 import {addressOf} from "../address.js";
 import {h, notice, put, snippet} from "../dom.js";
+import {fieldRow, makeForm} from "../forms.js";
 import {keepLogin} from "../login.js";
 import {identifier, literal} from "../quoting.js";
 import {query, write} from "../server.js";
@@ -12,24 +13,17 @@ import {DATABASE, QUERY, sampleLines, SPAN} from "./sample.js";
 export function administratorForm(onDone) {
   const name = h("input", {name: "user", autocomplete: "username", required: true, value: "admin"});
   const password = h("input", {name: "password", type: "password", autocomplete: "new-password", required: true});
-  const answer = h("div", {"aria-live": "polite"});
-  return h("section", {class: "card"}, h("h2", {}, "Create the first administrator"),
-    h("p", {}, "Authentication is enabled, but no users exist yet. The administrator can create other users."),
-    h("form", {class: "row", onsubmit: async (event) => {
-      event.preventDefault();
-      put(answer);
-      const text = `CREATE USER ${identifier(name.value)} WITH PASSWORD ${literal(password.value)} WITH ALL PRIVILEGES`;
-      try {
-        await query(text);
-      } catch (error) {
-        put(answer, notice("error", error.message));
-        return;
-      }
+  const statement = (secret = "'…'") => `CREATE USER ${identifier(name.value)} WITH PASSWORD ${secret} WITH ALL PRIVILEGES`;
+  return makeForm({
+    title: "Create the first administrator", button: "Create", statement,
+    fields: [h("p", {}, "Authentication is enabled, but no users exist yet. The administrator can create other users."),
+      fieldRow({User: name, Password: password})],
+    async submit() {
+      await query(statement(literal(password.value)));
       keepLogin(name.value, password.value);
       onDone();
-    }},
-    h("label", {}, "User ", name), h("label", {}, "Password ", password), h("button", {class: "primary"}, "Create")),
-    answer);
+    },
+  });
 }
 
 /** Returns the prompt to write a first point. `empty` is the name of an empty database, if there is one. */
@@ -39,7 +33,9 @@ export function invitation(empty, isAdministrator) {
       h("p", {}, "Your user may not create databases. Ask an administrator to create one and grant you access."));
   }
   return h("section", {class: "card"}, h("h2", {}, "Write the first point"),
-    h("p", {}, "Nothing is stored yet. In a terminal:"),
+    h("p", {}, "Nothing is stored yet."),
+    h("p", {}, h("a", {class: "button primary", href: addressOf("add", {db: empty})}, "Upload a file or write a point")),
+    h("p", {}, "Or in a terminal:"),
     snippet(firstPoint(empty ?? "mydb", !empty), "Commands that write a point"),
     h("p", {class: "hint"}, "The point appears on this page within seconds."),
     isAdministrator && sampleButton());
@@ -47,7 +43,7 @@ export function invitation(empty, isAdministrator) {
 
 function sampleButton() {
   const answer = h("div", {"aria-live": "polite"});
-  const button = h("button", {type: "button", class: "primary", onclick: async () => {
+  const button = h("button", {type: "button", onclick: async () => {
     button.disabled = true;
     put(answer);
     try {

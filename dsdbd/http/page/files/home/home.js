@@ -1,5 +1,6 @@
 /** The Start view: this node, its databases, and how to write data and connect clients. */
 
+import {databaseForm} from "../databases/create.js";
 import {h, notice, put} from "../dom.js";
 import {duration} from "../format.js";
 import {renew} from "../renew.js";
@@ -27,7 +28,8 @@ export function show(root, params, signal) {
   const stored = h("section", {class: "card", hidden: true},
     h("div", {class: "row title"}, h("h2", {}, "Databases"), search), list);
   const connections = makeConnections(signal);
-  put(root, h("h1", {}, location.host), node, trouble, first, stored, connections.element);
+  const creating = Object.assign(databaseForm(signal), {hidden: true});
+  put(root, h("h1", {}, location.host), node, trouble, first, stored, creating, connections.element);
   let names = null;
   let contents = new Map();
   let shown = "";
@@ -37,7 +39,7 @@ export function show(root, params, signal) {
   function draw() {
     stored.hidden = !names.length;
     search.hidden = names.length < MANY;
-    renew(list, databaseTable(names, contents, search.value));
+    renew(list, databaseTable(names, contents, search.value, !creating.hidden));
   }
 
   /** Replaces the first-steps section only if its kind has changed, so that a partly filled form is preserved. */
@@ -69,6 +71,7 @@ export function show(root, params, signal) {
     if (signal.aborted) return;
     due = performance.now() + (performance.now() - began) * PAUSE_FACTOR;
     renew(node, nodeSentences(facts));
+    creating.hidden = !isAdministrator;
     draw();
     const own = names.filter((name) => name !== INTERNAL);
     const isEmpty = own.every((name) => contents.get(name)?.measurements === 0);

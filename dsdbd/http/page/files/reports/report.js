@@ -14,8 +14,8 @@ const RECONNECT_S = 5;
  * Shows a view. The tables are read once and then on request, because every node takes part in reading them.
  *
  * `tables` lists their names, and `filters` maps columns of the first table to the labels of their selectors.
- * `draw(found, matches)` receives the rows by table name, or null for a table that the user may not read, and a
- * function that tests whether a row passes the filters. It must update the elements in `content`.
+ * `draw(found, matches, isFiltered)` receives the rows by table name, or null for a table that the user may not read,
+ * and a function that tests whether a row passes the filters. It must update the elements in `content`.
  */
 export function showReport(root, params, signal, {view, title, tables, filters, content, draw}) {
   const state = Object.fromEntries(["find", ...Object.keys(filters)].map((key) => [key, params[key] ?? ""]));
@@ -45,7 +45,7 @@ export function showReport(root, params, signal, {view, title, tables, filters, 
   function redraw() {
     put(age, found && `As of ${timeText(readAt)}`);
     body.hidden = !found;
-    if (found) draw(found, matches);
+    if (found) draw(found, matches, Object.values(state).some(Boolean));
   }
 
   function fill(selector) {

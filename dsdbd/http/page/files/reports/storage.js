@@ -6,8 +6,10 @@ import {identifier} from "../quoting.js";
 import {renew} from "../renew.js";
 import {link, sum, totals, visible} from "./cells.js";
 import {showReport} from "./report.js";
+import {runawayNotice} from "./runaway.js";
 import {makeTable} from "./table.js";
 
+const INTERNAL = "_internal";
 const FULL = 0.9;
 const SOON_DAYS = 14;
 const DATABASE = {key: "database", label: "Database"};
@@ -42,12 +44,15 @@ export function show(root, params, signal) {
   ]});
   const hint = h("p", {class: "hint"}, "Sizes include all replicas. Large counts and growth are estimates.");
   const dropped = h("div", {});
+  const runaway = h("div", {});
+  const internal = h("p", {class: "hint"}, "The tags and measurements of ", link(INTERNAL, "storage", {database: INTERNAL}),
+    ", which holds DSDB's own statistics, are listed when you select or search for them.");
   const forbidden = h("p", {class: "hint"}, "Only databases that you may read are shown. Disks are visible only to administrators.");
 
   showReport(root, params, signal, {
     view: "storage", title: "Storage", tables: ["storage", "tags", "disks"], filters: {database: "Databases"},
-    content: [tiles, hint, dropped, [databases, tags, measurements, disks].map(({element}) => element), forbidden],
-    draw(found, matches) {
+    content: [tiles, hint, dropped, runaway, databases.element, tags.element, measurements.element, internal, disks.element, forbidden],
+    draw(found, matches, isFiltered) {
       const tagged = new Set(found.tags.filter(matches).map(measurementKey));
       const isShown = (row) => matches(row) || tagged.has(measurementKey(row));
       const rows = found.storage.filter(isShown);
@@ -55,8 +60,11 @@ export function show(root, params, signal) {
       renew(dropped, droppedNotice(sum(found.disks ?? [], "dropped_bytes")));
       databases.update(byDatabase(rows));
       databases.element.hidden = !rows.length;
-      tags.update(found.tags, matches);
-      measurements.update(found.storage, isShown);
+      const listed = (all) => all.filter((row) => isFiltered || row.database !== INTERNAL);
+      renew(runaway, runawayNotice(found.tags.filter((row) => row.database !== INTERNAL && matches(row)), found.storage));
+      tags.update(listed(found.tags), matches);
+      measurements.update(listed(found.storage), isShown);
+      internal.hidden = listed(found.storage).length === found.storage.length;
       disks.update((found.disks ?? []).map((row) => ({...row, used: 1 - row.free_bytes / row.total_bytes || 0})));
       disks.element.hidden = !found.disks;
       forbidden.hidden = Boolean(found.disks);

@@ -1,9 +1,10 @@
 /** The Tokens view: lists the API tokens, and lets an administrator disable and revoke them. */
 
 import {h, notice, put} from "../dom.js";
+import {openAccessNotice} from "../login.js";
 import {identifier} from "../quoting.js";
 import {query, rows} from "../server.js";
-import {makeForm} from "./form.js";
+import {tokenForm} from "./form.js";
 
 const COLUMNS = ["Name", "Status", "Privileges", "Expires", "Description", "Actions"];
 
@@ -54,8 +55,8 @@ export async function show(root, params, signal) {
     put(root, h("h1", {}, "Tokens"), notice("info", "Only an administrator can manage tokens."));
     return;
   }
-  const form = makeForm(await rows("SHOW BUCKETS", {signal}), refresh, signal);
-  put(root, h("h1", {}, "Tokens"),
+  const form = tokenForm(await rows("SHOW BUCKETS", {signal}), refresh, signal);
+  put(root, h("h1", {}, "Tokens"), openAccessNotice(),
     h("p", {class: "hint"}, "A token gives one device or program access to some databases. It works wherever a password works."),
     h("section", {class: "card", "aria-label": "All tokens"}, h("h2", {}, "All tokens"), trouble, list), form);
 }

@@ -5,7 +5,7 @@ import {partOf} from "../../repeat.js";
 import {send, WARNING_HEADER} from "../../server.js";
 import {MOST_OFFERED} from "../completion.js";
 import {csvResponse} from "../csv.js";
-import {bodyOf, curvesOfSections, errorOffset, fieldQuery, sectionsOf, tableOf, tagFilter} from "../flux.js";
+import {aggregateOf, bodyOf, curvesOfSections, errorOffset, fieldQuery, sectionsOf, tableOf, tagFilter} from "../flux.js";
 import {boundsOf} from "../range.js";
 import {lines, MOST_ROWS} from "../rows.js";
 
@@ -20,7 +20,7 @@ export const flux = {
   placeholder: "from(bucket: v.bucket) |> range(start: v.timeRangeStart, stop: v.timeRangeStop)",
   hint: (text) => (/\brange\(/.test(text) ? "Use v.timeRangeStart and v.timeRangeStop to apply the time range above." : ""),
   hasRange: (text) => /\bv\.timeRangeStart\b/.test(text),
-  fieldQuery, tagFilter, prepare, usesPolicy: true,
+  fieldQuery, aggregateOf, tagFilter, prepare, usesPolicy: true,
   complete(text, cursor) {
     const [, pipe, word] = /(?:(\|>\s*)|\bv\.)(\w*)$/.exec(text.slice(0, cursor)) ?? [];
     const offered = (pipe ? FUNCTIONS.map((name) => `${name}(`) : VARIABLES).filter((one) => word && one.startsWith(word) && one !== word);

@@ -4,7 +4,8 @@ import {curvesOf} from "../../charts/curves.js";
 import {counted} from "../../format.js";
 import {query, rows, sendQuery, WARNING_HEADER, warningsOf} from "../../server.js";
 import {candidates, wordAt} from "../completion.js";
-import {fieldQuery, hasRange, inRange, isSelect, tagFilter} from "../influxql.js";
+import {correctionOf} from "../hints.js";
+import {aggregateOf, fieldQuery, hasRange, inRange, isSelect, tagFilter} from "../influxql.js";
 import {firstRows} from "../rows.js";
 
 /** Matches an InfluxQL or SQL query of a measurement. */
@@ -14,7 +15,7 @@ export const influxql = {
   label: "InfluxQL",
   placeholder: 'SELECT "field" FROM "measurement" WHERE $timeFilter',
   hint: (text) => (READS_POINTS.test(text) ? "Use $timeFilter in the WHERE clause to apply the time range above." : ""),
-  hasRange, tagFilter, prepare,
+  hasRange, aggregateOf, tagFilter, correctionOf, prepare,
   fieldQuery: (policy, measurement, {fieldKey}) => fieldQuery(policy, measurement, fieldKey),
   async complete(text, cursor, names, {db}) {
     const place = wordAt(text, cursor);

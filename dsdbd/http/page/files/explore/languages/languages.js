@@ -5,6 +5,9 @@
  * - `fieldQuery(policy, measurement, field, tags)`, which returns the query for a field in the schema tree;
  * - `tagFilter(text, key, measurement)`, which returns the `values` of a tag that a query selects, and
  *   `withValues(values)` for the query that selects others. It returns null if the query does not read the measurement;
+ * - `aggregateOf(text)`, which returns the `name` of the aggregate (empty for raw points) of a query like those of
+ *   `fieldQuery`, and `withName(name)` for the query with another one. It returns a false value for any other query;
+ * - optionally, `correctionOf(text)`, which returns `{reason, corrected}` for a likely mistake, or null;
  * - `complete(text, cursor, names, state)`, which returns `{word, offered}`;
  * - `prepare(state)`, which returns a query;
  * - `usesPolicy`, if the selected retention policy is not part of a query's text.

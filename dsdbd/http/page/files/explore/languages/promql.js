@@ -4,7 +4,7 @@ import {counted, duration} from "../../format.js";
 import {prometheusPath, send, ServerError} from "../../server.js";
 import {MOST_OFFERED} from "../completion.js";
 import {csvResponse} from "../csv.js";
-import {curveOf, errorOffset, fieldQuery, labelName, needsInstant, requestOf, seriesName, seriesOf, tagFilter, wordAt}
+import {aggregateOf, curveOf, errorOffset, fieldQuery, labelName, needsInstant, requestOf, seriesName, seriesOf, tagFilter, wordAt}
   from "../promql.js";
 import {boundsOf} from "../range.js";
 import {MOST_ROWS} from "../rows.js";
@@ -21,7 +21,7 @@ export const promql = {
   placeholder: 'sum by (job) (rate(metric{label="value"}[5m]))',
   hint: () => "A range vector or a string is evaluated once, at the end of the time range.",
   hasRange: (text) => !needsInstant(text),
-  fieldQuery, tagFilter, prepare, complete, usesPolicy: true,
+  fieldQuery, aggregateOf, tagFilter, prepare, complete, usesPolicy: true,
 };
 
 function prepare({q, db, rp, range, as}) {

@@ -4,7 +4,7 @@ import {counted, wholeNumber} from "../../format.js";
 import {partOf} from "../../repeat.js";
 import {parseExact, send, ServerError, WARNING_HEADER} from "../../server.js";
 import {candidates, wordAt} from "../completion.js";
-import {curvesOfRows, fieldQuery, identifier, inRange, literal, NUMBER_TYPE, tagFilter} from "../sql.js";
+import {aggregateOf, curvesOfRows, fieldQuery, identifier, inRange, literal, NUMBER_TYPE, tagFilter} from "../sql.js";
 import {lines, MOST_ROWS} from "../rows.js";
 import {influxql} from "./influxql.js";
 
@@ -21,7 +21,7 @@ export const sql = {
   placeholder: "SELECT time, tag, field FROM measurement WHERE $timeFilter",
   hint: influxql.hint,
   hasRange: influxql.hasRange,
-  fieldQuery, tagFilter, prepare,
+  fieldQuery, aggregateOf, tagFilter, prepare,
   async complete(text, cursor, names, {db}) {
     const place = wordAt(text, cursor);
     // In SQL, ON precedes a join condition and not a database, and GROUP BY also accepts fields.
