@@ -88,7 +88,7 @@ class Applications:
         self._cluster_admin = ClusterAdmin(services, self.auth)
         self._loss_admin = LossAdmin(services.node, self.auth)
         self._backup = BackupRoutes(services, self.auth)
-        for_imports = {"/query": self._query, "/write": self._write.serve(LINE_PROTOCOL)}
+        for_imports: dict[str, Handler] = {"/query": self._query, "/write": self._write.serve(LINE_PROTOCOL)}
         self._uploads = Uploads(node, self.auth, for_imports, private_socket)
         self._debug = DebugPages(services, self.auth, self._stats)
 
