@@ -95,9 +95,10 @@ soak: setup      ## run the long tests, then search for bugs with new seeds: mak
 		tests/fault/checker_campaigns.py $$(grep -rl --include='test_*.py' by_profile tests); long=$$?; \
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$long
 
-# SEED selects the faults. Requires root, iproute2 and iptables. See docs/development/fault-campaign.md.
+# SEED selects the faults, and FLAGS=--archive adds downsampling.
+# Requires root, iproute2 and iptables. See docs/development/fault-campaign.md.
 fault: setup     ## inject faults into a cluster and verify its data: make fault MINUTES=40 SEED=7
-	$(BIN)/python -m tests.fault --minutes $(or $(MINUTES),40) --seed $(or $(SEED),1) --nodes $(or $(NODES),3)
+	$(BIN)/python -m tests.fault --minutes $(or $(MINUTES),40) --seed $(or $(SEED),1) --nodes $(or $(NODES),3) $(FLAGS)
 
 containers: setup ## build the image and test it, the Compose file and the Helm chart; needs root
 	$(BIN)/pytest -s tests/containers/manual/*.py

@@ -48,7 +48,6 @@ from tests.fault.workload.load import Load
 from tests.fault.workload.points import DAY_NS
 from tests.live.released import released_environ
 
-_COPIES = 3
 _PARTITION_TAGS = ("writer", "node", "writer", "s")
 """The partition tag of each round. Counts select a ``writer``, reads during a broken link a ``node``, deletes ``s``."""
 _DISK_BYTES = 768 << 20
@@ -90,7 +89,7 @@ class Campaign:
         self.cluster.grow(arguments.nodes)
         supported = dict.fromkeys([*CLOCKS, "slow_disk"], self.cluster.can_preload)
         supported["delay"] = supported["slow_link"] = self.cluster.network.can_delay()
-        supported["drain"] = arguments.nodes > _COPIES
+        supported["drain"] = arguments.nodes > arguments.replicas
         kinds = [kind for kind in arguments.kinds if supported.get(kind, True)]
         self.report["unsupported"] = [kind for kind in arguments.kinds if kind not in kinds]
         end_s = time.monotonic() + arguments.minutes * 60
@@ -99,7 +98,9 @@ class Campaign:
             # Only in rounds without clock faults is a later write guaranteed to supersede an earlier write.
             chosen = [kind for kind in kinds if kind not in CLOCKS or number % 3 == arguments.clock_round]
             faults = schedule(arguments.seed + number, chosen)
-            archive = Archive(self.cluster, f"archive{number}", arguments.seed + number) if arguments.archive else None
+            archive = None
+            if arguments.archive:
+                archive = Archive(self.cluster, f"archive{number}", arguments.seed + number, arguments.replicas)
             faults = faults if archive is None else archive.aimed(faults)
             left_s = end_s - time.monotonic()
             length_s = min(arguments.round_s, left_s)
@@ -127,7 +128,7 @@ class Campaign:
         """Run one round: apply load and call ``inject`` to inject faults, then heal, stop the nodes and check."""
         cluster, database = self.cluster, f"f{number}"
         base_ns = (time.time_ns() // DAY_NS - 4) * DAY_NS
-        copies = min(_COPIES, len(cluster.nodes))
+        copies = min(self.arguments.replicas, len(cluster.nodes))
         is_partitioned = len(cluster.nodes) > copies and self.arguments.scenario != "upgrade"
         tag = _PARTITION_TAGS[number % len(_PARTITION_TAGS)] if is_partitioned else ""
         terms = f"DURATION 30d REPLICATION {copies} SHARD DURATION 1d" + (tag and f" PARTITION BY {tag}")
@@ -146,7 +147,7 @@ class Campaign:
             has_broken_link=lambda: bool(cluster.network.blocked),
         )
         sampler, observer = Sampler(cluster, history), Observer(cluster.nodes, history)
-        current = CurrentWrites(cluster, f"current{number}", self.arguments.seed + number)
+        current = CurrentWrites(cluster, f"current{number}", self.arguments.seed + number, copies)
         clients = [current] if archive is None else [current, archive]
         try:
             for client in clients:
@@ -230,14 +231,14 @@ class Campaign:
         contents = cluster.contents(load.database)
         numbers = [node.number for node in cluster.nodes]
         verdicts = [
-            check_lost(history, contents, everywhere=len(numbers) <= _COPIES),
+            check_lost(history, contents, everywhere=len(numbers) <= self.arguments.replicas),
             check_equal(contents, owners),
             check_hidden(history),
             check_link_reads(history, self.arguments.stale_s),
             check_invented(load.base_ns, load.issued, load.shared_issued, contents),
             check_registers(history),
             check_declared(history, databases),
-            check_available(history, members, self.arguments.unavailable_s),
+            check_available(history, members, self.arguments.unavailable_s, self.arguments.replicas),
             check_launches(history, self.arguments.launch_s),
             check_counters(history),
             check_health(history, members, self.arguments.seen_s, self.arguments.cleared_s),
@@ -280,6 +281,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=5.0, help="length of the campaign without the last checks")
     parser.add_argument("--seed", type=int, default=1, help="seed of the schedule of faults")
     parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--replicas", type=int, choices=(2, 3), default=3, help="the replication factor")
     parser.add_argument("--memory", type=_size, default=0, help="memory limit of each node, such as 512m")
     parser.add_argument("--round-s", type=float, default=240.0, help="seconds of load and faults before each check")
     parser.add_argument("--points-s", type=float, default=3000.0, help="target rate of points written a second")

@@ -9,12 +9,9 @@ from typing import Any
 from tests.fault.checks.verdict import Verdict
 from tests.fault.workload.history import OK
 
-_COPIES = 3
-"""The maximum replication factor in a campaign."""
-
 
 def majority_times(
-    history: Iterable[dict[str, Any]], nodes: Iterable[int], begin_s: float, end_s: float
+    history: Iterable[dict[str, Any]], nodes: Iterable[int], begin_s: float, end_s: float, replicas: int = 3
 ) -> list[tuple[float, float]]:
     """Return the periods in which a majority of nodes was up and connected. ``nodes`` lists the initial members."""
     members = set(nodes)
@@ -31,7 +28,7 @@ def majority_times(
             (members.add if record["joined"] else members.discard)(record["node"])
         else:
             continue
-        has_majority = _has_majority(members, down, cut)
+        has_majority = _has_majority(members, down, cut, replicas)
         if has_majority and since_s is None:
             since_s = record["t"]
         elif not has_majority and since_s is not None:
@@ -42,20 +39,17 @@ def majority_times(
     return spans
 
 
-def _has_majority(members: set[int], down: set[int], cut: set[tuple[int, int]]) -> bool:
-    """Return True if a majority is up and connected.
-
-    With more than three nodes, at most one may be down, because two nodes may be a majority of a shard's owners.
-    """
+def _has_majority(members: set[int], down: set[int], cut: set[tuple[int, int]], replicas: int) -> bool:
+    """Return True if a majority of the nodes, and of the owners of every possible shard, is up and connected."""
     up = sorted(members - down)
-    needed = max(len(members) // 2 + 1, len(members) - 1 if len(members) > _COPIES else 0)
+    needed = max(len(members) // 2 + 1, len(members) - (replicas - 1) // 2)
     return any(
         all((a, b) not in cut and (b, a) not in cut for a, b in combinations(group, 2))
         for group in combinations(up, needed)
     )
 
 
-def check_available(history: list[dict[str, Any]], nodes: Iterable[int], limit_s: float) -> Verdict:
+def check_available(history: list[dict[str, Any]], nodes: Iterable[int], limit_s: float, replicas: int = 3) -> Verdict:
     """Check that quorum writes never stall for more than ``limit_s`` while a majority is healthy."""
     verdict = Verdict("unavailable")
     acked = sorted(
@@ -65,7 +59,7 @@ def check_available(history: list[dict[str, Any]], nodes: Iterable[int], limit_s
     )
     worst_s, when_s = 0.0, 0.0
     if acked:
-        for begin_s, end_s in majority_times(history, nodes, acked[0], acked[-1]):
+        for begin_s, end_s in majority_times(history, nodes, acked[0], acked[-1], replicas):
             last_s = begin_s
             for now_s in [*(t for t in acked if begin_s < t < end_s), end_s]:
                 if now_s - last_s > worst_s:

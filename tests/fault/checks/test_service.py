@@ -35,6 +35,8 @@ def test_only_time_with_a_healthy_majority_counts_as_unavailable() -> None:
     assert not check_available(gap, [1, 2, 3], 1.5).ok
     one_down = sorted([*gap, state(3.5, 1, False), state(7.5, 1, True)], key=lambda one: one["t"])
     assert not check_available(one_down, [1, 2, 3], 1.5).ok, "two of three are a majority"
+    assert check_available(one_down, [1, 2, 3], 1.5, replicas=2).ok, "the quorum of two replicas is both"
+    assert not check_available(gap, [1, 2, 3], 1.5, replicas=2).ok
     two_down = sorted([*one_down, state(3.4, 2, False), state(7.6, 2, True)], key=lambda one: one["t"])
     assert check_available(two_down, [1, 2, 3], 1.5).figures["worst_s"] == 1.0
     assert not check_available([probe(1.0, "unknown")], [1, 2, 3], 1.5).ok, "nothing was ever acknowledged"

@@ -42,7 +42,8 @@ _CHANGES = (
 class Archive:
     """Writes to the measurements ``stable`` and ``altered``. Only ``altered`` has schema changes."""
 
-    def __init__(self, cluster: FaultCluster, database: str, seed: int) -> None:
+    def __init__(self, cluster: FaultCluster, database: str, seed: int, replicas: int) -> None:
+        self._replicas = replicas
         self._cluster, self._database, self._rng = cluster, database, random.Random(seed)
         self._statuses: dict[int, int] = {}
         self._starts_s: dict[int, int] = {}
@@ -56,7 +57,7 @@ class Archive:
         return (self._write, 1.5), (self._write_again, 6.0), (self._read, 1.0), (self._change, 15.0)
 
     def start(self) -> None:
-        self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION 3 SHARD DURATION 1h")
+        self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION {self._replicas} SHARD DURATION 1h")
         for thread in self._threads:
             thread.start()
 

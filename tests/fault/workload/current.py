@@ -24,8 +24,8 @@ _FAILURES = (OSError, http.client.HTTPException)
 class CurrentWrites:
     """Writes at ``quorum``, and checks that quorum reads return each acknowledged point exactly once."""
 
-    def __init__(self, cluster: FaultCluster, database: str, seed: int) -> None:
-        self._cluster, self._database = cluster, database
+    def __init__(self, cluster: FaultCluster, database: str, seed: int, replicas: int) -> None:
+        self._cluster, self._database, self._replicas = cluster, database, replicas
         self._chance = random.Random(seed)
         self._acknowledged: list[int] = []
         self._reads = 0
@@ -35,7 +35,7 @@ class CurrentWrites:
 
     def start(self) -> None:
         """Create the database, start writing, and wait for the first acknowledgement."""
-        self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION {min(3, len(self._cluster.nodes))}")
+        self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION {self._replicas}")
         self._thread.start()
         wait_until(lambda: self._acknowledged, "a current write is acknowledged", READY_TIMEOUT_S)
 
