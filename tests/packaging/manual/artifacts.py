@@ -68,6 +68,14 @@ def check_write_and_queries(run: Callable[[str], str], cli: str) -> None:
     assert "40.5" in run(f"{cli} -database d -execute 'SELECT value * 2 FROM m'")
     assert "60.75" in run(f"{cli} -database d -execute 'sql SELECT value * 3 FROM m'")
     assert "101.25" in run(f"{cli} -database d -promql 'm * 5'")
+    script = 'from(bucket: "d") |> range(start: -1h) |> map(fn: (r) => ({r with _value: r._value * 7.0}))'
+    assert "141.75" in run(f"{cli} -flux '{script}'")
+
+
+def check_upload(run: Callable[[str], str], address: str) -> None:
+    """The node starts its importer as another process, which must find the installed modules."""
+    table = "printf 'time,v\\n2026-01-01,1.5\\n'"
+    assert "1 point stored" in run(f"{table} | curl -s '{address}/import?database=d&name=t.csv' --data-binary @-")
 
 
 def check_installation(directory: Path) -> None:
@@ -75,6 +83,7 @@ def check_installation(directory: Path) -> None:
     shell(directory, "ls lib/*/site-packages/{dsdbd,dsdb_cli,dsdb_tools}/py.typed")
     with installed_daemon(directory) as daemon:
         check_write_and_queries(partial(shell, directory), f"bin/dsdb -host {daemon.host} -port {daemon.http_port}")
+        check_upload(partial(shell, directory), daemon.address)
         assert daemon.get("/").status == 200
 
 
@@ -133,3 +142,4 @@ def test_debian_package(host: Host) -> None:
     host.run(f"cd /usr/lib/dsdb; /usr/bin/python3 -S -c '{IMPORT_COMPILED_MODULES}'")
     host.wait_for("curl -sf localhost:8088/ready")
     check_write_and_queries(host.run, "dsdb")
+    check_upload(host.run, "localhost:8088")
