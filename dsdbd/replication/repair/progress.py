@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.meta.state.lookups import ShardPlace
 
 _MAX_FINISHED_PULLS = 100
@@ -86,6 +88,12 @@ class RecentRepairs:
         one.state, one.error = (FAILED, error) if error else (DONE, "")
         if one.received_data or error:
             self._ended.append(one)
+
+    def overcome(self, is_settled: Callable[[int, int], bool]) -> None:
+        """Mark failed repairs as done if ``is_settled`` is true for their shard ID and source node."""
+        for one in self._ended:
+            if one.state == FAILED and is_settled(one.shard_id, one.from_node):
+                one.state, one.error = DONE, ""
 
     def rows(self) -> list[Row]:
         """Return the SHOW REPAIRS rows for the repairs that received data or failed, oldest first."""

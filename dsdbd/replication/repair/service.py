@@ -243,6 +243,7 @@ class AntiEntropy:
             self.digest_server.forget_except(owned)
             self._seen_changes = {one: seen for one, seen in self._seen_changes.items() if one in owned}
             self.verdict.forget_except(owned)
+            self._recent.overcome(lambda shard_id, source: source not in owned.get(shard_id, ()))
         self._note_changes(self._storage.opened)
         self.verdict.trust_last_replicas()
         if (behind := self.verdict.behind()) is not None:
@@ -370,9 +371,7 @@ class AntiEntropy:
         self.counters["compared"] += 1
         if (own.total, own.tombstones) == (other.total, other.tombstones):
             await self._gaps.settle(place, comparison.gaps, node_id, other.gaps)
-            self._schedule.record_result(
-                pair, comparison.result(own.tombstone_ids, own.took_s, equal=True), self._now_s()
-            )
+            self._record_result(pair, comparison.result(own.tombstone_ids, own.took_s, equal=True))
             return
         # A slow owner is expected to lag, and this replica may be the only one that can serve reads meanwhile.
         if not self._detector.slowness.is_slow(node_id):
@@ -392,7 +391,12 @@ class AntiEntropy:
             self._schedule.record_failure(pair, self._now_s())
             return
         result = comparison.result(pulled.shared_tombstones, own.took_s + pulled.took_s, equal=pulled.equal)
+        self._record_result(pair, result)
+
+    def _record_result(self, pair: tuple[int, int], result: ComparisonResult) -> None:
+        """Record that the local replica has the rows of another owner, which makes earlier failures irrelevant."""
         self._schedule.record_result(pair, result, self._now_s())
+        self._recent.overcome(lambda *failed: failed == pair)
 
     async def _pull_difference(self, place: ShardPlace, node_id: int, part: Range) -> Pulled:
         """Pull a shard, and separately its writes in flight, so that no file is read for them (see ``shard_sync``)."""

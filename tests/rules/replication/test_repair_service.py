@@ -128,6 +128,29 @@ def test_failed_repair_is_counted_and_retried_after_a_pause(cluster, route):
     assert "internal error" not in first.log
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("end", ["repaired", "dropped"])
+def test_a_failure_is_reported_only_until_it_is_overcome(cluster, end):
+    def states():
+        return {(row[7], bool(row[11])) for row in first.rows("SHOW REPAIRS")}
+
+    replicas = Replicas(cluster, 2, OFTEN)
+    first, second = replicas.owners
+    with cluster.network.delay(first, second, 0.3, EXPORT_PATH):
+        replicas.plant([second], 1, names="abcdefghijklnopqrm", age_s=60)
+        wait_until(lambda: ("running", False) in states(), "some rows have arrived")
+        fault = cluster.network.drop(first, second, "/internal/repair")
+    wait_until(lambda: ("failed", True) in states(), "the repair fails")
+    cluster.advance(3)
+    assert ("failed", True) in states()
+    if end == "dropped":
+        first.rows("DROP DATABASE d NOW")
+    with fault:
+        pass
+    wait_until(lambda: states() == {("done", False)}, "the error is gone")
+    assert end == "dropped" or wait_until(lambda: replicas.stored(first) == [0, 1], "the replica is complete")
+
+
 def test_slow_or_dead_owner_does_not_delay_repair_from_another(cluster):
     replicas = Replicas(cluster, 3, OFTEN)
     first, second, third = replicas.owners

@@ -66,6 +66,24 @@ def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page
     page.wait_text("All 3 nodes are up and every shard is fully replicated.")
 
 
+def test_a_repair_error_disappears_with_the_next_refresh(cluster: Cluster, page: Page) -> None:
+    page.open(cluster.add().start().url("/") + "#cluster")
+    texts = page.js(
+        """(async () => {
+          const {Watch} = await import('./page/cluster/watch.js');
+          const {upkeep} = await import('./page/cluster/upkeep.js');
+          const watch = new Watch(new AbortController().signal);
+          const text = () => upkeep(watch).find((part) => part.dataset.key === 'Repair').textContent;
+          await watch.ask();
+          watch.repairs = [{kind: 'repair', state: 'failed', rows: 1, error: 'db2 is down'}];
+          const before = text();
+          await watch.ask();
+          return [before, text()];
+        })()"""
+    )
+    assert "db2 is down" in texts[0] and "Nothing to repair" in texts[1]
+
+
 def test_balancing_is_turned_off_and_a_drain_lowers_the_replication_factor(cluster: Cluster, page: Page) -> None:
     first, _ = cluster.grow(2)
     first.query("CREATE DATABASE home")

@@ -40,7 +40,9 @@ export class Watch {
     const version = `${this.status.commit_index} ${this.status.shards.total}`;
     await this.attempt(() => this.askMoves());
     if (version !== this.shardsOf && now >= this.due.shards) await this.attempt(() => this.askShards(version));
-    if (now >= this.due.repairs) await this.attempt(() => this.askRepairs());
+    // An error must not outlast its cause on the page.
+    const hasFailed = this.repairs.some((one) => one.state === "failed");
+    if (hasFailed || now >= this.due.repairs) await this.attempt(() => this.askRepairs());
     if (now >= this.due.backup) await this.attempt(() => this.askBackup());
   }
 
