@@ -15,7 +15,7 @@ from dsdbd.cluster.membership.messages import BalancingStatus, StatusResponse
 from dsdbd.cluster.membership.open_join import secret_holders
 from dsdbd.coordinator.continuous.missed_windows import backfill_notices
 from dsdbd.coordinator.health_checks import PEER_CHECK_NAMES, count_shards
-from dsdbd.coordinator.open_access import notices
+from dsdbd.coordinator.open_access import is_api_local, notices
 from dsdbd.coordinator.zone_shortages import nodes_without_zone, shortages
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
@@ -130,6 +130,7 @@ class ClusterStatus:
             "problems": _distinct(problems),
             "notices": [*notes, *holder_notes],
             "open_join": state.open_join.is_open,
+            "security": _security(node),
             "leader": None if leader is None else {"meta_id": leader.id, "tcp_addr": leader.tcp_addr},
             **_progress([response for response in responses if isinstance(response, StatusResponse)]),
             "nodes": _by_host(rows.values()),
@@ -218,6 +219,24 @@ class ClusterStatus:
             return f"no response within {timeout_s:.2g}s"
         except (DSDBError, msgspec.MsgspecError) as error:
             return str(error)
+
+
+def _security(node: LocalNode) -> dict[str, bool | str]:
+    """Return which security settings this node uses, because a new node needs the same. No value is secret.
+
+    ``api_address`` is where a client on this host reaches the API.
+    """
+    config = node.config
+    return {
+        "api_address": config.http.bind_address if is_api_local(config) else node.addresses.http,
+        "authentication": config.http.auth_enabled or authentication.is_enabled(node.metadata.state),
+        "shared_secret": bool(config.http.shared_secret),
+        "https": config.http.https_enabled,
+        "meta_https": config.meta.https_enabled,
+        "encryption": config.cluster.encryption,
+        "encryption_certificate": config.cluster.encryption_certificate is not None,
+        "encryption_authority": config.cluster.encryption_authority is not None,
+    }
 
 
 def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[str, Any]]) -> list[str]:

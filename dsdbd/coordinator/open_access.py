@@ -65,6 +65,11 @@ def notices(config: Config, state: MetaState, *, creates_admin: bool = False) ->
         )
 
 
+def is_api_local(config: Config) -> bool:
+    """Return True if the HTTP API is bound to loopback."""
+    return not _beyond_loopback(("", config.http.bind_address))
+
+
 @functools.lru_cache(maxsize=8)
 def _beyond_loopback(*addresses: tuple[str, str]) -> dict[str, str]:
     """Return the non-loopback addresses, keyed by setting. Cached because name resolution can be slow."""

@@ -2,6 +2,8 @@
 
 import {bar, h, snippet} from "../dom.js";
 import {bytes, counted, duration, timeText} from "../format.js";
+import {userName} from "../login.js";
+import {shellWord} from "../quoting.js";
 import {nodeName} from "./names.js";
 
 const MOST = 20;
@@ -11,7 +13,7 @@ export function upkeep(watch) {
   const {status, repairs} = watch;
   const waiting = status.nodes.filter((node) => node.waiting_bytes);
   const running = repairs.filter((one) => one.state === "running");
-  const failed = repairs.filter((one) => one.state === "failed" || one.state === "unknown");
+  const failed = repairs.filter((one) => one.state === "failed");
   const done = repairs.filter((one) => one.state === "done" && one.rows);
   return [
     ...(status.balancing && status.nodes.length > 1 ? [part("Balancing", balancing(status.balancing))] : []),
@@ -69,6 +71,7 @@ function backup({backup: known, status}) {
   const at = Math.max(known ?? 0, own && own.age_s !== null ? Date.now() - own.age_s * 1000 : 0);
   const age = (Date.now() - at) / 1000;
   const [host, port] = divide(location.host || status.nodes[0].http_addr);
+  const flags = `${location.protocol === "https:" ? " -ssl" : ""}${userName() && ` -username ${shellWord(userName())}`}`;
   return [
     at ? h("p", {class: age > OLD_BACKUP_S ? "state warn" : null},
       `The last backup completed ${duration(age)} ago, ${timeText(at)}.`)
@@ -77,7 +80,8 @@ function backup({backup: known, status}) {
     !own && h("p", {}, "To schedule backups, set ", h("code", {}, "[backup] destination"),
       ". Alternatively, run this command nightly on a host with enough disk space:"),
     !own && h("div", {"data-key": "command"},
-      snippet(`dsdb backup -host ${host} -port ${port} -keep 7 /backup`, "backup command")),
+      snippet(`${userName() && "DSDB_PASSWORD=… "}dsdb backup -host ${host} -port ${port}${flags} -keep 7 /backup`,
+        "backup command")),
   ];
 }
 
