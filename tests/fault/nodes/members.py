@@ -10,6 +10,8 @@ from typing import Any
 from tests.fault.nodes.node import FaultNode
 
 _PAUSE_S = 0.3
+_SINGLE_ROUND = ("add", "rebalance")
+"""The commands whose plan is applied once. While shards grow, every further plan would find something to move."""
 
 
 def data_ids(nodes: Sequence[FaultNode], asked: FaultNode) -> dict[int, int]:
@@ -26,31 +28,34 @@ def change_members(nodes: Sequence[FaultNode], op: str, timeout_s: float, **memb
     Raises TimeoutError with the last response.
     """
     deadline_s = time.monotonic() + timeout_s
-    last = "no node runs"
+    last, has_started = "no node runs", False
     while time.monotonic() < deadline_s:
         for node in nodes:
             if not node.alive or node.paused:
                 continue
             try:
-                done, last = _send(node, {"op": op, **members})
+                if has_started and op in _SINGLE_ROUND and not moves(node):
+                    return
+                answer, last = _send(node, {"op": op, **members})
             except (OSError, ValueError) as error:
                 last = str(error)
                 continue
-            if done:
+            if answer.get("done"):
                 return
+            has_started = has_started or bool(answer.get("moves"))
             break
         time.sleep(_PAUSE_S)
     raise TimeoutError(f"{op} {members} is not completed within {timeout_s:g} s: {last}")
 
 
-def _send(node: FaultNode, command: dict[str, Any]) -> tuple[bool, str]:
-    """Send a command unless shard transfers are running. Return whether it completed, and the response."""
+def _send(node: FaultNode, command: dict[str, Any]) -> tuple[dict[str, Any], str]:
+    """Send a command unless shard transfers are running. Return the document if it succeeded, and the response."""
     if under_way := moves(node):
-        return False, f"{len(under_way)} moves under way, such as {under_way[0]}"
+        return {}, f"{len(under_way)} moves under way, such as {under_way[0]}"
     body = json.dumps(command).encode()
     status, answer = node.request("POST", "/cluster/apply", body, timeout_s=15.0)
     text = answer.decode(errors="replace")
-    return status == 200 and bool(json.loads(answer).get("done")), f"{status}: {text[:300]}"
+    return json.loads(answer) if status == 200 else {}, f"{status}: {text[:300]}"
 
 
 def moves(node: FaultNode) -> list[dict[str, Any]]:
