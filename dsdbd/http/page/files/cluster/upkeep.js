@@ -71,7 +71,8 @@ function backup({backup: known, status}) {
   const at = Math.max(known ?? 0, own && own.age_s !== null ? Date.now() - own.age_s * 1000 : 0);
   const age = (Date.now() - at) / 1000;
   const [host, port] = divide(location.host || status.nodes[0].http_addr);
-  const flags = `${location.protocol === "https:" ? " -ssl" : ""}${userName() && ` -username ${shellWord(userName())}`}`;
+  const login = userName() && ` -username ${shellWord(userName())}`;
+  const flags = `${location.protocol === "https:" ? " -ssl" : ""}${login}`;
   return [
     at ? h("p", {class: age > OLD_BACKUP_S ? "state warn" : null},
       `The last backup completed ${duration(age)} ago, ${timeText(at)}.`)

@@ -29,7 +29,8 @@ export function joining({status}) {
   // The settings are those of the responding node, which is the running node without a time of last contact.
   const own = status.nodes.find((node) => node.state === "up" && node.last_contact_s === null) ?? members[0];
   const inviter = status.nodes.find((node) => node.host_id === own.host_id);
-  const flags = status.open_join ? `-join ${join}` : `-join ${inviter.meta_http_addr || inviter.tcp_addr} -invitation …`;
+  const flags = status.open_join ? `-join ${join}`
+    : `-join ${inviter.meta_http_addr || inviter.tcp_addr} -invitation …`;
   const invite = [snippet(inviteCommand(security), "command that invites the new node"),
     security.https && h("p", {}, "If a private CA signed the certificate, set SSL_CERT_FILE to the CA's file first.")];
   return [
