@@ -29,6 +29,7 @@ def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page
     page.wait_text(f"{third.address} is unreachable")
     page.wait_text("unless it is restarting, start it or check the network")
     page.wait_text("2 of 3 shards are under-replicated.")
+    assert "Replace …" not in page.text(), "the node may only be restarting"
     assert page.js("document.querySelectorAll('.shards .copy.down[data-key]').length") == 2, (
         "one for the retention policy and one for its shard group"
     )

@@ -59,7 +59,7 @@ function health(node, status, replace) {
     h("span", {class: `state ${kind}`}, word),
     node.paused_s > 0 && h("small", {}, `paused for another ${duration(node.paused_s)}`),
     node.message ? h("small", {}, node.message) : drains && h("small", {}, "receives no new shards"),
-    kind === "down" && replaceable && node.query_id === null && h("button",
+    kind === "down" && node.is_long_outage && replaceable && node.query_id === null && h("button",
       {type: "button", class: "quiet", onclick: () => replace(node.data_id ?? node.meta_id)}, "Replace …"),
   ];
 }
