@@ -16,6 +16,8 @@ from dsdb_cli.importing.tables.cells.layout import Layout, header_names, is_valu
 from dsdb_cli.importing.tables.times.column_names import is_time_name
 
 _has_digit = re.compile(r"\d").search
+_is_usual_time_name = re.compile(r"time|date|time ?stamp|date ?time", re.IGNORECASE).fullmatch
+_denies_time = re.compile(r"\b(?:invalid|no|not|unknown|missing|bad|error)\b", re.IGNORECASE).search
 
 
 class RowScanner:
@@ -59,13 +61,22 @@ class RowScanner:
         is_header = names in self._header_lines or (
             times and sum(map(bool, names)) > 1 and not names[0].isdecimal() and not any(map(is_time, names))
         )
-        if not is_header or (names not in self._header_lines and all(map(is_value, filter(None, names[1:])))):
+        if not is_header or (names not in self._header_lines and self._has_values(names)):
             return True
         self._last_header_line = line
         self._header_lines.setdefault(names, line)
         if names != self.names:
             self.names, self.key = names, self.key if self.key in times or not times else times[0]
         return False
+
+    def _has_values(self, names: Sequence[str]) -> bool:
+        """Return whether a row that could be a new header is rather a data row with a time such as "Invalid Date"."""
+        if all(map(is_value, filter(None, names[1:]))):
+            return True
+        if len(names) != len(self.names) or (time := names[self.key]) in self.names or _is_usual_time_name(time):
+            return False
+        pairs = zip(names, self.names, strict=True)
+        return bool(_denies_time(time)) or any(is_value(new) and not is_value(old) for new, old in pairs if new)
 
     def _has_units(self, line: int, cells: Sequence[str]) -> bool:
         """Return whether a row has the units of a header on the previous line."""

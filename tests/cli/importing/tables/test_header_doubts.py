@@ -76,3 +76,19 @@ def test_a_row_of_a_form_does_not_replace_a_header_that_names_every_column(write
 )
 def test_other_rows_of_words_raise_no_doubt(write, text):
     assert fields(write(text)) == {"Load"}
+
+
+@pytest.mark.parametrize(
+    "row", ["Invalid Date,2.5,a,b", "no date,x,a,b", "date unknown,2.5,a,b", "updated,2.5,a,b", "notadate,,a,7"]
+)
+def test_a_row_with_a_broken_time_is_not_a_new_header(write, row):
+    rows = [f"2026-03-{day},{day}.5,a,b" for day in range(10, 20)]
+    lines, problems = read(write("\n".join(["date,load,state,mode", *rows[:5], row, *rows[5:]])))[:2]
+    assert len(lines) == 10 and all(" load=" in line for line in lines)
+    assert len(problems) == 1 and "7: the row has no valid timestamp" in problems[0]
+
+
+@pytest.mark.parametrize("header", ["Time,flow,10,mode", "date,flow,10,mode", "Reading date,flow,kind,mode"])
+def test_a_second_header_still_names_its_rows(write, header):
+    rows = [f"2026-03-{day},{day}.5,a,b" for day in range(10, 20)]
+    assert fields(write("\n".join(["date,load,state,mode", *rows[:5], header, *rows[5:]]))) == {"load", "flow"}
