@@ -67,7 +67,9 @@ async function errorOf(response) {
   } catch {
     // Proxies send errors that are not JSON.
   }
-  const message = body.error || body.message || text || `the node responded with status ${response.status}`;
+  const isPage = text.startsWith("<");
+  const proxied = isPage && response.status === 413 && "A proxy rejected the request as too large. Raise its limit, such as nginx's client_max_body_size.";
+  const message = body.error || body.message || proxied || (!isPage && text) || `the node responded with status ${response.status}`;
   return new ServerError(response.status, message, response.headers.get("X-DSDB-Error-Code"), body.position);
 }
 

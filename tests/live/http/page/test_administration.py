@@ -11,8 +11,11 @@ from tests.live.http.page.test_login import ROOT, log_in
 
 pytestmark = pytest.mark.slow
 
-HOSTILE = """<b>"a"; DROP DATABASE kept; --'“x”"""
+HOSTILE = """<b>$timeFilter "a"; DROP DATABASE kept; --'“x”"""
 DAY_S = 86_400
+START_S = 1_700_002_800
+WEEK = f"from={(START_S - 3 * DAY_S) * 1000}&to={(START_S + 4 * DAY_S) * 1000}"
+"""A range whose intervals are whole hours, also in PromQL."""
 AGGREGATES = {"mean": 3, "min": 1, "max": 6, "sum": 9, "count": 3}
 
 
@@ -53,6 +56,8 @@ def test_from_an_empty_node_to_a_chart_and_a_token(guarded, page, tmp_path):
     page.click_text("Import the valid rows")
     page.click_text("Show the chart")
     page.wait_text("3 points · 2 series")
+    page.click_text("SQL")
+    page.until("document.querySelector('.editor textarea').value.includes('time_bucket')", "the query is translated")
 
     page.click_text("Tokens")
     fill(page, "New token", name="boiler")
@@ -65,20 +70,32 @@ def test_from_an_empty_node_to_a_chart_and_a_token(guarded, page, tmp_path):
 
 
 def test_a_changed_option_discards_the_preview(guarded, page, tmp_path):
-    guarded.query("CREATE DATABASE d", **ROOT)
+    guarded.query("CREATE DATABASE d WITH DURATION 7300d", **ROOT)
     (points := tmp_path / "-p.lp").write_text("m v=1 1700000000\n")
     page.click_text("Add data")
     page.attach("[type=file]", points)
     page.wait_text("January 1970")
+    assert "All of these points will be rejected" in page.text()
     fill(page, "Upload a file", **{"-measurement": "other"})
     assert "would be stored" not in page.text()
     fill(page, "Upload a file", **{"-measurement": ""})
     page.click_text("Preview")
     page.click_text("Use -precision s")
     page.wait_text("Time range: 2023-11-14")
+    assert "will be rejected" not in page.text()
     page.click_text("Import")
     page.wait_text("1 point stored")
     assert guarded.rows("SELECT v FROM m", db="d", epoch="s", **ROOT) == [[1_700_000_000, 1]]
+
+
+def test_an_ambiguous_file_offers_every_reading(guarded, page, tmp_path):
+    guarded.query("CREATE DATABASE d", **ROOT)
+    (table := tmp_path / "meter.csv").write_text("date;kwh\n01.01.2024;1.234\n13.01.2024;987\n")
+    page.click_text("Add data")
+    page.attach("[type=file]", table)
+    page.until("[...document.querySelectorAll('button')].some(one => one.innerText === 'Use -decimal point')")
+    page.click_text("Use -decimal comma")
+    page.wait_text("kwh=1234")
 
 
 def test_names_stay_text_in_the_page_and_in_statements(guarded, page):
@@ -90,16 +107,20 @@ def test_names_stay_text_in_the_page_and_in_statements(guarded, page):
     fill(page, "New database", database=database)
     page.click_text("Create database")
     page.wait_text("Write a point")
-    fill(page, "Write a point", measurement=f"m, {HOSTILE}", tags="a b=c=d, e=<i>", field=f"f={HOSTILE}")
+    fill(page, "Write a point", measurement=f"m, {HOSTILE}", tags="a b=c d, e=<i>", field=f"f={HOSTILE}")
     page.choose("[name=type]", "string")
     fill(page, "Write a point", value=f"\\{HOSTILE}\\")
     page.click_text("Write point")
     page.wait_text("The point was stored.")
     (series,) = guarded.query("SELECT * FROM /.*/ GROUP BY *", db=database, **ROOT)["results"][0]["series"]
-    assert (series["name"], series["tags"]) == (f"m, {HOSTILE}", {"a b": "c=d", "e": "<i>"})
+    assert (series["name"], series["tags"]) == (f"m, {HOSTILE}", {"a b": "c d", "e": "<i>"})
     assert (series["columns"][1], series["values"][0][1]) == (f"f={HOSTILE}", f"\\{HOSTILE}\\")
 
     user, password = f"{HOSTILE}\x1b\u202e\\", "pass'; DROP DATABASE kept; --\\"
+    page.click_text("Show the chart")
+    page.wait_text("1 row")
+
+    guarded.query("CREATE USER zoe WITH PASSWORD 'her word'", **ROOT)
     page.click_text("Users")
     fill(page, "New user", user=user, password=password)
     assert "pass'" not in page.text() and "\\x1b\\u202e" in statement(page, "New user")
@@ -120,9 +141,10 @@ def test_names_stay_text_in_the_page_and_in_statements(guarded, page):
             guarded.write("m v=1", **login).status,
             guarded.get("/query", q="SELECT v FROM m", **login).status,
         ] == statuses
-    page.click_text("Remove")
+    assert guarded.rows("SHOW GRANTS FOR zoe", **ROOT) == []
+    page.click("[aria-label^='Remove <']")
     page.click_text("Remove the user")
-    wait_until(lambda: guarded.rows("SHOW USERS", **ROOT) == [["root", True]], "the user is removed")
+    wait_until(lambda: guarded.rows("SHOW USERS", **ROOT) == [["root", True], ["zoe", False]], "the user is removed")
     assert ["kept"] in guarded.rows("SHOW DATABASES", **ROOT) and not page.js("document.querySelector('main b')")
 
     page.choose("[name=holder]", "root")
@@ -175,7 +197,11 @@ def test_a_setting_that_deletes_data_shows_how_much_and_asks(cluster, page):
     page.wait_text('ON "d" DURATION 3d')
     assert statement(page, "Size limit").endswith("MAX SIZE 10GB")
 
-    page.open(node.url("/#explore?db=d&q=ALTER+RETENTION+POLICY+autogen+ON+d+DURATION+2d"))
+    page.choose("[name='Retention unit']", "")
+    change("Retention", "")
+    assert (policy()["duration"], policy()["shardGroupDuration"]) == ("0s", "168h0m0s")
+
+    page.open(node.url("/#explore?db=d&q=ALTER+RETENTION+POLICY+autogen+ON+d+DURATION+30d"))
     page.click_text("Run")
     page.wait_text("(2 shard groups)")
 
@@ -183,10 +209,9 @@ def test_a_setting_that_deletes_data_shows_how_much_and_asks(cluster, page):
 @pytest.fixture(scope="module")
 def readings(open_daemon):
     open_daemon.query("CREATE DATABASE aggregates")
-    start_s = int(time.time()) // 3600 * 3600 - 3600
-    lines = [f"m,host=a v={value} {start_s + 60 * at}" for at, value in enumerate((1, 2, 6), 1)]
+    lines = [f"m,host=a v={value} {START_S + 60 * at}" for at, value in enumerate((1, 2, 6), 1)]
     assert (
-        open_daemon.write("\n".join([*lines, f"m,host=b v=50 {start_s + 9}"]), db="aggregates", precision="s").status
+        open_daemon.write("\n".join([*lines, f"m,host=b v=50 {START_S + 9}"]), db="aggregates", precision="s").status
         == 204
     )
     return open_daemon
@@ -198,7 +223,7 @@ def test_the_aggregate_of_a_chart_is_chosen_from_a_list(readings, page, language
         entries = "[...document.querySelectorAll('.legend .value')].map(one => one.innerText)"
         page.until(f"{entries}.join() === {json.dumps(str(value))}", f"the legend shows {value}")
 
-    page.open(readings.url(f"/#explore?db=aggregates&last=7d&lang={language}"))
+    page.open(readings.url(f"/#explore?db=aggregates&{WEEK}&lang={language}"))
     for name in ("m", "host\ntag", "a"):
         page.click_text(name)
     for name, value in AGGREGATES.items():
@@ -224,7 +249,7 @@ def test_explore_corrects_common_mistakes(readings, page, query):
 def test_a_phone_shows_the_chart_on_the_first_screen(readings, page):
     page.resize(360, 640)
     try:
-        page.open(readings.url("/#explore?db=aggregates&last=7d"))
+        page.open(readings.url(f"/#explore?db=aggregates&{WEEK}"))
         page.click_text("m")
         page.wait_text("4 points")
         page.js("scrollTo(0, 0)")

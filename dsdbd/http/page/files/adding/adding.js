@@ -25,6 +25,7 @@ export async function show(root, {db}, signal) {
     for (const form of forms) form.dispatchEvent(new Event("change"));
   });
   put(root, h("h1", {}, "Add data"), fieldRow({Database: database}), forms,
-    h("p", {class: "hint"}, !limits && "Only an administrator can upload files. ",
-      "To let a device write, create a ", h("a", {href: "#tokens"}, "token"), " and see the examples on ", h("a", {href: "#"}, "Start"), "."));
+    h("p", {class: "hint"}, limits
+      ? ["To let a device write, create a ", h("a", {href: "#tokens"}, "token"), " and see the examples on ", h("a", {href: "#"}, "Start"), "."]
+      : "Only an administrator can upload files."));
 }

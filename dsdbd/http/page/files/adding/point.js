@@ -16,7 +16,7 @@ const TYPES = {
 const NAME = {pattern: "\\s*[^\\\\\\s#][^\\\\]*", title: "A name without backslashes that does not start with #"};
 
 /** Returns the line protocol of a point. `tags` has pairs of a key and a value, and `time` is in nanoseconds or empty. */
-export function lineOf(measurement, tags, field, type, value, time) {
+function lineOf(measurement, tags, field, type, value, time) {
   const name = (text) => text.trim().replace(/[, =]/g, "\\$&");
   const series = [measurement.trim().replace(/[, ]/g, "\\$&"), ...tags.map((pair) => pair.map(name).join("="))];
   return `${series.join(",")} ${name(field)}=${TYPES[type].text(value)}${time && ` ${time}`}`;
@@ -26,7 +26,7 @@ export function lineOf(measurement, tags, field, type, value, time) {
 export function pointForm(database, signal) {
   const measurement = textInput("measurement", {...NAME, required: true, placeholder: "climate"});
   const tags = textInput("tags", {
-    placeholder: "room=cellar, floor=0", pattern: "[^=,\\\\]+=[^,\\\\]+(,[^=,\\\\]+=[^,\\\\]+)*", title: "Pairs such as room=cellar, separated by commas",
+    placeholder: "room=cellar, floor=0", pattern: "[^=,\\\\]+=[^=,\\\\]+(,[^=,\\\\]+=[^=,\\\\]+)*", title: "Pairs such as room=cellar, separated by commas",
   });
   const field = textInput("field", {...NAME, required: true, placeholder: "temperature"});
   const type = select("type", Object.entries(TYPES).map(([name, {label}]) => [name, label]));
@@ -36,9 +36,9 @@ export function pointForm(database, signal) {
   type.addEventListener("change", restrict);
   restrict();
   const ms = () => instantOf(time.valueAsNumber);
-  const pairs = () => tags.value.split(",").filter((pair) => pair.includes("=")).map((pair) => pair.split(/=(.*)/s, 2));
+  const pairs = () => tags.value.split(",").filter((pair) => pair.includes("=")).map((pair) => pair.split("="));
   const line = () => lineOf(measurement.value, pairs(), field.value, type.value, value.value, time.value && `${BigInt(ms()) * 1_000_000n}`);
-  return makeForm({
+  const form = makeForm({
     title: "Write a point", button: "Write point", statement: () => `INSERT ${measurement.value || field.value ? line() : "…"}`,
     fields: fieldRow({Measurement: measurement, "Tags (optional)": tags, Field: field, Type: type, Value: value, "Time (default: now)": time}),
     async submit(outcome) {
@@ -49,4 +49,7 @@ export function pointForm(database, signal) {
       put(outcome, notice("info", "The point was stored."), chartLink(db, "", measurement.value.trim(), field.value.trim(), range));
     },
   }, signal);
+  // The outcome of the previous point must not appear to belong to this one.
+  form.addEventListener("input", () => put(form.querySelector(".outcome")));
+  return form;
 }

@@ -11,14 +11,15 @@ export const FLAGS = {
 };
 export const SWITCHES = {"keep-all": "Keep all rows with the same time", "keep-last": "Keep only the last of them"};
 const REPEATING_FLAGS = /^.*: these flags repeat this reading.*\n(?: {2}-.*\n)+/gm;
-const ADVICE = /\buse -([a-z-]+)(?: ('[^']*'(?:"'"'[^']*')*|[^\s']*[^\s'.,;:]))?/gi;
+const PROGRESS = /^[\d,]+ points?(?:, \d+ %)?(?:, about .* left)?\n/gm;
+const ADVICE = /\b(?:use|or) -([a-z-]+)(?: ('[^']*'(?:"'"'[^']*')*|[^\s']*[^\s'.,;:]))?/gi;
 
 /**
  * Returns `{text, summary, advice, range, measurement}`. `summary` is the last line, and `advice` has the pairs of a
  * flag and its value that the report recommends. The last two are undefined unless a preview has found points.
  */
 export function readReport(report) {
-  const text = report.replace(REPEATING_FLAGS, "").trimEnd();
+  const text = report.replace(REPEATING_FLAGS, "").replace(PROGRESS, "").trimEnd();
   const [, first, last, name] = /^Time range: (\S+) to (\S+)\nSample points:\n {2}\S+ ((?:\\.|[^ ,\n])+)/m.exec(text) ?? [];
   const advice = [...text.matchAll(ADVICE)].filter(([, flag, value]) => Object.hasOwn(SWITCHES, flag) || (Object.hasOwn(FLAGS, flag) && value))
     .map(([, flag, value]) => [flag, Object.hasOwn(SWITCHES, flag) ? "" : value.replace(/^'(.*)'$/, "$1").replaceAll("'\"'\"'", "'")]);

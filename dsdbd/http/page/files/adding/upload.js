@@ -1,10 +1,12 @@
 /** The form that previews and imports a file, which the node passes to `dsdb import`. */
 
+import {addressOf} from "../address.js";
+import {secondsOf} from "../databases/period.js";
 import {h, notice, put} from "../dom.js";
 import {source} from "../explore/influxql.js";
-import {bytes} from "../format.js";
+import {bytes, timeText} from "../format.js";
 import {fieldRow, makeForm, textInput} from "../forms.js";
-import {shellWord} from "../quoting.js";
+import {identifier, shellWord} from "../quoting.js";
 import {rows, send} from "../server.js";
 import {chartLink} from "./charts.js";
 import {FLAGS, readReport, SWITCHES} from "./report.js";
@@ -56,9 +58,21 @@ export function uploadForm(database, maxBytes, signal) {
       isConfirmed = true;
       form.requestSubmit();
     }}, found.complete ? "Import" : "Import the valid rows");
-    put(outcome, reportOf(found, found.range ? "warning" : "error"),
+    put(outcome, reportOf(found, found.range ? "warning" : "error"), found.range && await retentionNotice(found.range),
       found.range && h("p", {class: "hint"}, "A point replaces a stored value that has the same measurement, tags, field and time."),
       h("div", {class: "row"}, found.range && importButton, found.advice.map(adviceButton)));
+  }
+
+  /** The importer's preview does not know that the node rejects points that have already expired. */
+  async function retentionNotice({from, to}) {
+    const db = database.value;
+    const policies = await rows(`SHOW RETENTION POLICIES ON ${identifier(db)}`, {signal});
+    const policy = policies.find((one) => (inputs.policy.value ? one.name === inputs.policy.value : one.default));
+    const kept_s = secondsOf(policy?.duration ?? "");
+    const oldest = Math.round(Date.now() / 1000 - kept_s) * 1000;
+    return kept_s > 0 && from < oldest && notice("warning",
+      `${to < oldest ? "All" : "Some"} of these points will be rejected, because the database keeps only points after ${timeText(oldest)}. `,
+      h("a", {href: addressOf("settings", {db})}, "Change its retention"));
   }
 
   async function store(outcome) {

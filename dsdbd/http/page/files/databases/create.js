@@ -8,7 +8,7 @@ import {makePeriod} from "./period.js";
 
 /** Returns the form. Once the database exists, it opens the view that adds data. */
 export function databaseForm(signal) {
-  const name = textInput("database", {required: true, pattern: ".*\\S.*"});
+  const name = textInput("database", {required: true, pattern: "(?=.*[^\\s.])[^\\/\\\\]*", title: "A name without slashes or backslashes"});
   const period = makePeriod("Retention", 0, "hdy", "forever");
   const statement = () =>
     `CREATE DATABASE ${identifier(name.value.trim())}${period.seconds() ? ` WITH DURATION ${period.text()}` : ""}`;

@@ -4,6 +4,7 @@ import {h} from "../dom.js";
 import {select} from "../forms.js";
 
 const UNITS_S = {y: 31_536_000, d: 86_400, h: 3600, m: 60, s: 1};
+const LONGEST_S = 290 * UNITS_S.y;
 const LABELS = {s: "seconds", m: "minutes", h: "hours", d: "days", y: "years"};
 
 /** Parses a duration as SHOW RETENTION POLICIES prints it. */
@@ -18,13 +19,13 @@ export function secondsOf(text) {
 export function makePeriod(name, current_s, units, none) {
   const own = current_s ? Object.keys(UNITS_S).find((unit) => current_s % UNITS_S[unit] === 0) ?? "s" : "";
   const count = h("input", {
-    name, type: "number", min: "1", max: "999999", required: true, "aria-label": `${name}: number`,
+    name, type: "number", min: "1", required: true, "aria-label": `${name}: number`,
     value: own ? Math.ceil(current_s / UNITS_S[own]) : 30,
   });
   const offered = Object.entries(LABELS).filter(([unit]) => unit === own || units.includes(unit));
   const unit = select(`${name} unit`, none ? [["", none], ...offered] : offered, own);
   unit.setAttribute("aria-label", `${name}: unit`);
-  const update = () => { count.hidden = count.disabled = !unit.value; };
+  const update = () => Object.assign(count, {hidden: !unit.value, disabled: !unit.value, max: LONGEST_S / (UNITS_S[unit.value] ?? 1)});
   unit.addEventListener("change", update);
   update();
   const number = () => Number(count.value);

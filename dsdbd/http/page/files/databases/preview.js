@@ -14,7 +14,7 @@ export async function policyPreview(statement, signal) {
     `before ${timeText(Date.parse(groups.at(-1).end_time))} (${counted(groups.length, "shard group")})`;
   const summary = "bytes_after" in total
     ? old && `Deletes ${bytes(total.bytes - total.bytes_after)} of ${bytes(total.bytes)}: all points ${old}.`
-    : old && `Replaces the raw points ${old} with summaries, which reduces ${bytes(total.bytes)} to about ${bytes(total.estimated_bytes_after)}.`;
+    : old && `Replaces the raw points ${old} with summaries, which reduces ${bytes(total.bytes)} to about ${bytes(total.estimated_bytes_after)}, counting all replicas.`;
   return [
     h("p", {}, h("b", {}, summary || "No stored points are affected yet."), " The rule also applies to points as they age."),
     [total.warning, ...warningsOf(result)].filter(Boolean).map((text) => notice("warning", text)),

@@ -12,6 +12,13 @@ const DAY_S = 86_400;
 
 export async function show(root, {db = ""}, signal) {
   const read = () => rows(`SHOW RETENTION POLICIES ON ${identifier(db)}`, {signal});
+  try {
+    await query("SHOW USERS", {signal});
+  } catch (error) {
+    if (error.status !== 403) throw error;
+    put(root, h("h1", {}, `Settings of ${db}`), notice("info", "Only an administrator can change these settings."));
+    return;
+  }
   const policies = await read();
 
   /** `setting.clause(policy)` returns the end of the statement, and `setting.deletes()` whether it can delete data. */
@@ -46,21 +53,27 @@ function retention(policy) {
     title: "Retention", hint: "Older points are deleted, and cannot be written.", fields: {"Keep points": period.element},
     deletes: () => period.seconds() > 0,
     clause() {
-      const wanted_s = period.seconds();
-      if (!wanted_s) return "DURATION INF";
-      // A shard group may not be longer than the retention period.
-      const shorter = wanted_s < secondsOf(policy.shardGroupDuration) && ` SHARD DURATION ${wanted_s < 2 * DAY_S ? "1h" : "1d"}`;
-      return `DURATION ${period.text()}${shorter || ""}`;
+      const [wanted_s, shard_s] = [period.seconds(), secondsOf(policy.shardGroupDuration)];
+      const [usual_s, usual] = usualShardDuration(wanted_s);
+      // The default shard duration follows the retention period. Another one is kept if it fits.
+      const follows = shard_s === usualShardDuration(secondsOf(policy.duration))[0] || shard_s > (wanted_s || Infinity);
+      return `DURATION ${wanted_s ? period.text() : "INF"}${follows && usual_s !== shard_s ? ` SHARD DURATION ${usual}` : ""}`;
     },
   };
 }
 
+/** Returns the shard duration that CREATE DATABASE chooses, in seconds and as text. */
+function usualShardDuration(retention_s) {
+  if (!retention_s || retention_s >= 180 * DAY_S) return [7 * DAY_S, "7d"];
+  return retention_s >= 2 * DAY_S ? [DAY_S, "1d"] : [3600, "1h"];
+}
+
 function sizeLimit({maxSize}) {
   const [, number = "10", own = ""] = /^([\d.]+)\s*(\w+)$/.exec(maxSize ?? "") ?? [];
-  const count = h("input", {name: "size", type: "number", min: "0", step: "any", required: true, value: number, "aria-label": "Size"});
+  const count = h("input", {name: "size", type: "number", step: "any", required: true, value: number, "aria-label": "Size"});
   const unit = select("size unit", [["", "no limit"], ...new Set(["MB", "GB", "TB", own].filter(Boolean))], own);
   unit.setAttribute("aria-label", "Size: unit");
-  const update = () => { count.hidden = count.disabled = !unit.value; };
+  const update = () => { Object.assign(count, {hidden: !unit.value, disabled: !unit.value, min: unit.value === "MB" ? 1 : 0.001}); };
   unit.addEventListener("change", update);
   update();
   return {
@@ -71,11 +84,13 @@ function sizeLimit({maxSize}) {
   };
 }
 
-function downsampling({downsampleTo, downsampleAfter}) {
+function downsampling({downsampleTo, downsampleAfter, downsampleExcept}) {
   const age = makePeriod("Age", secondsOf(downsampleAfter ?? ""), "hdy", "never");
   const interval = makePeriod("Interval", secondsOf(downsampleTo ?? "") || 3600, "mhd");
   return {
-    title: "Downsampling", hint: "Old points are replaced with summaries, which keep their mean, minimum, maximum, sum and count.",
+    title: "Downsampling",
+    hint: ["Old points are replaced with summaries, which keep their mean, minimum, maximum, sum and count.",
+      downsampleExcept && ` These measurements are exempt: ${downsampleExcept}.`],
     fields: {"Summarize after": age.element, "One summary per": interval.element},
     deletes: () => age.seconds() > 0,
     clause: () => (age.seconds() ? `DOWNSAMPLE TO ${interval.text()} AFTER ${age.text()}` : "DOWNSAMPLE OFF"),

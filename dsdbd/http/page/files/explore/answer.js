@@ -212,7 +212,7 @@ export function makeAnswer(on, controls, leaving) {
       const around = {from: newest.time - AROUND_MS, to: newest.time + AROUND_MS / 15};
       const time = h("span", {}, timeText(newest.time));
       document.addEventListener("timezone", () => put(time, timeText(newest.time)), {signal});
-      put(content, notice("info", "No points in this time range. The newest point is at ", time, ". ",
+      put(content, notice("info", LANGUAGES[state.lang].unaggregated ? query.nothing : "No points in this time range.", " The newest point is at ", time, ". ",
         h("button", {type: "button", onclick: () => on.range(around)}, "Show it")));
     } else put(content, notice("info", query.nothing, correction(state)));
     return ["no rows"];

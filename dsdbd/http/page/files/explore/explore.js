@@ -8,6 +8,7 @@ import {holdsSecret} from "../passwords.js";
 import {makeAnswer} from "./answer.js";
 import {toggled} from "./conditions.js";
 import {makeEditor, readHistory} from "./editor.js";
+import {fieldOf, intervalOf} from "./influxql.js";
 import {languageOf, LANGUAGES, rememberLanguage} from "./languages/languages.js";
 import {makeNames} from "./names.js";
 import {makeRangeBar, rangeOf} from "./range.js";
@@ -31,7 +32,8 @@ export async function show(root, params, signal) {
     if (!signal.aborted) note(false);
   };
   const aggregate = select("aggregate", AGGREGATES);
-  const aggregating = h("label", {class: "aggregate"}, "Aggregate ", aggregate);
+  const interval = h("span", {class: "hint"});
+  const aggregating = h("label", {class: "aggregate"}, "Aggregate ", aggregate, interval);
   aggregate.addEventListener("change", () => {
     if (isPicked(state.q)) picked.aggregate = aggregate.value;
     write(language().aggregateOf(state.q).withName(aggregate.value));
@@ -82,6 +84,7 @@ export async function show(root, params, signal) {
   let live = null;
   /** The last selection in the tree: the arguments of `fieldQuery`, and the tag values and aggregate chosen since. */
   let picked = null;
+  const adopting = state.lang === "influxql" && adopt(state.q).catch(() => {});
   const isPicked = (text) => picked && text === pickedQuery(language());
 
   function pickedQuery({fieldQuery, aggregateOf, tagFilter}) {
@@ -93,9 +96,20 @@ export async function show(root, params, signal) {
     }, own ? own.withName(picked.aggregate) : plain);
   }
 
+  /** Treats a chart from a link as if its field had been selected in the tree, so that it can be translated. */
+  async function adopt(text) {
+    const {policy, measurement, fieldKey} = fieldOf(text) ?? {};
+    if (!measurement) return;
+    const [fields, tags] = await Promise.all([names.fields(state.db, measurement, policy), names.tags(state.db, measurement)]);
+    const field = fields.find((one) => one.fieldKey === fieldKey);
+    if (!field || picked) return;
+    picked = {field: [policy, measurement, field, tags], toggles: [], aggregate: LANGUAGES.influxql.aggregateOf(text).name || undefined};
+  }
+
   /** Switches the language. A query from the tree is translated; any other text remains in the editor without running. */
-  function switchTo(lang) {
+  async function switchTo(lang) {
     rememberLanguage(lang);
+    await adopting;
     if (lang === state.lang) return;
     const translates = isPicked(editor.text());
     state.lang = lang;
@@ -141,6 +155,8 @@ export async function show(root, params, signal) {
     const current = language().aggregateOf(state.q);
     aggregating.hidden = !current;
     aggregate.value = current?.name;
+    aggregate.options[0].text = language().unaggregated ?? AGGREGATES[0][1];
+    put(interval, current?.name && ` per ${intervalOf(state.range)}`);
     schema.fold(Boolean(state.q));
     if (!state.q) {
       hint.textContent = mayChange ? "Type a query, or select a measurement." : "";

@@ -13,9 +13,11 @@ export function correctionOf(text) {
   if (!/^(?:SELECT|SHOW)$/.test(tokens[0]?.word) || tokens.some(({word}) => word === "INTO" || word === ";")) return null;
   const averages = tokens.filter(({word}, at) => /^(?:AVG|AVERAGE)$/.test(word) && tokens[at + 1]?.word === "(");
   if (averages.length) return {reason: "InfluxQL calls the average mean().", corrected: replaced(averages, () => "mean")};
+  const [, before, name, after] = /^(select\b[^'"]*\bfrom\s+)(\w+(?:-\w+)+)([^]*)/i.exec(text) ?? [];
+  if (name) return {reason: "A name with a hyphen needs double quotes.", corrected: `${before}"${name}"${after}`};
   const where = tokens.findIndex(({word}) => word === "WHERE");
   const names = tokens.filter((token, at) => where >= 0 && at > where && /^(?:=|!=|<>)$/.test(tokens[at - 1].word) &&
     /^(?:".|(?!(?:TRUE|FALSE)$)[\p{L}_])/u.test(token.word) && !/^(?:\(|::|[-.])$/.test(tokens[at + 1]?.word));
   if (!names.length) return null;
-  return {reason: "A string value needs single quotes.", corrected: replaced(names, (name) => literal(SYNTAX.unquoted(name)))};
+  return {reason: "A string value needs single quotes.", corrected: replaced(names, (one) => literal(SYNTAX.unquoted(one)))};
 }

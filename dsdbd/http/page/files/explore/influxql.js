@@ -2,7 +2,7 @@
 
 import {identifier, literal} from "../quoting.js";
 import {clausesOf, whereFilter} from "./conditions.js";
-import {splitAt, textOf, tokensOf} from "./tokens.js";
+import {splitAt, substituted, textOf, tokensOf} from "./tokens.js";
 
 const UNITS_S = {s: 1, m: 60, h: 3600, d: 86_400, w: 604_800};
 const INTERVALS = ["1s", "2s", "5s", "10s", "15s", "30s", "1m", "2m", "5m", "10m", "15m", "30m", "1h", "2h", "3h", "6h",
@@ -40,7 +40,8 @@ export function inRange(text, range) {
   const filter = range.last
     ? `time > now() - ${range.last}`
     : `time >= ${Math.floor(range.from)}ms AND time <= ${Math.ceil(range.to)}ms`;
-  return text.replace(/\$timeFilter\b/g, filter).replace(/\$(?:__)?interval\b/g, intervalOf(range));
+  const interval = () => intervalOf(range);
+  return substituted(text, SYNTAX, {$timeFilter: () => filter, $interval: interval, $__interval: interval});
 }
 
 /** Returns whether a query uses `$timeFilter`. */
@@ -84,7 +85,7 @@ export function limitsPolicy(text) {
 export function newestPoint(text) {
   const clauses = clausesOf(tokensOf(text, SYNTAX), SYNTAX);
   if (!clauses) return null;
-  const condition = textOf(text, clauses.condition).replace(/\$timeFilter\b/g, "true") || "true";
+  const condition = substituted(textOf(text, clauses.condition), SYNTAX, {$timeFilter: () => "true"}) || "true";
   return `SELECT * FROM ${textOf(text, clauses.source)} WHERE ${condition} ORDER BY time DESC LIMIT 1`;
 }
 
@@ -103,6 +104,15 @@ export const tagFilter = (text, key, measurement) => whereFilter(SYNTAX, text, k
 const NAME = String.raw`(?:\*|"(?:\\.|[^"\\])*")`;
 const CHART = new RegExp(String.raw`^SELECT (?:(mean|min|max|sum|count)\((${NAME})\)(?: AS \2)?|(${NAME}))( FROM .*\$timeFilter.* GROUP BY )` +
   String.raw`(?:time\(\$interval\), )?(${NAME}(?:, ${NAME})*)(?: fill\(none\))?( SLIMIT \d+|)$`, "s");
+
+/** Returns the `{policy, measurement, fieldKey}` of a statement that may be from `fieldQuery`, or null. */
+export function fieldOf(text) {
+  const names = (part) => tokensOf(part, SYNTAX).filter((one) => one.text[0] === '"').map((one) => SYNTAX.unquoted(one.text));
+  const [found, , argument, field = argument, middle] = CHART.exec(text) ?? [];
+  if (!found) return null;
+  const [measurement, policy = ""] = names(middle).reverse();
+  return {policy, measurement, fieldKey: names(field)[0]};
+}
 
 /** Implements `aggregateOf` (see languages.js). */
 export function aggregateOf(text) {

@@ -2,6 +2,7 @@
 
 import {whereFilter} from "./conditions.js";
 import {intervalOf, seconds} from "./influxql.js";
+import {substituted} from "./tokens.js";
 
 const TIME_TYPE = /^(?:timestamp with(?:out)? time zone|date)$/;
 export const NUMBER_TYPE = /^(?:double precision|real|numeric|bigint|integer|smallint|boolean)$/;
@@ -21,7 +22,8 @@ export function inRange(text, range) {
   const filter = () => (range.last
     ? `time > now() - ${interval(range.last)}`
     : `time BETWEEN ${at(Math.floor(range.from))} AND ${at(Math.ceil(range.to))}`);
-  return text.replace(/\$timeFilter\b/g, filter).replace(/\$(?:__)?interval\b/g, interval(intervalOf(range)));
+  const width = () => interval(intervalOf(range));
+  return substituted(text, SYNTAX, {$timeFilter: filter, $interval: width, $__interval: width});
 }
 
 /** Returns the statement that charts a field, with one series for each combination of the `tags`. */

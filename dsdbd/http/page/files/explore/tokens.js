@@ -26,6 +26,12 @@ export function tokensOf(text, syntax) {
   return tokens;
 }
 
+/** Replaces each token, such as `$interval`, that is a key of `values`. Names and strings that contain one are kept. */
+export function substituted(text, syntax, values) {
+  return tokensOf(text, syntax).reduceRight((edited, {text: word, start, end}) =>
+    (Object.hasOwn(values, word) ? edited.slice(0, start) + values[word]() + edited.slice(end) : edited), text);
+}
+
 /** Returns the non-empty runs of tokens between the occurrences of `word` at the depth of the first token. */
 export function splitAt(tokens, word) {
   const parts = [[]];

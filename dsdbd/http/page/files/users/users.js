@@ -22,7 +22,8 @@ export async function show(root, params, signal) {
       h("thead", {}, h("tr", {}, ["Name", "Access", "Actions"].map((label) => h("th", {scope: "col"}, label)))),
       h("tbody", {}, users.map((user, at) => rowOf(user, rowsOf(grants[at])))))) : h("p", {class: "hint"}, "There are no users."));
     for (const [choice, offered] of [[grantee, users.filter(({admin}) => !admin)], [holder, users]]) {
-      put(choice, [...select("", offered.map(({user}) => user), chosen ?? choice.value).children]);
+      const wanted = chosen ?? choice.value;
+      put(choice, offered.map(({user}) => h("option", {value: user, selected: user === wanted}, user)));
       choice.dispatchEvent(new Event("change", {bubbles: true}));
       choice.form?.toggleAttribute("hidden", !offered.length);
     }

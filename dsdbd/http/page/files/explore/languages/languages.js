@@ -10,6 +10,7 @@
  * - optionally, `correctionOf(text)`, which returns `{reason, corrected}` for a likely mistake, or null;
  * - `complete(text, cursor, names, state)`, which returns `{word, offered}`;
  * - `prepare(state)`, which returns a query;
+ * - `unaggregated`, the label of a chart without an aggregate, if that does not have all points;
  * - `usesPolicy`, if the selected retention policy is not part of a query's text.
  *
  * A query has the `text` to send, the `path` and `params` (or a JSON body) for curl, the message `nothing` for an empty

@@ -21,7 +21,7 @@ export const promql = {
   placeholder: 'sum by (job) (rate(metric{label="value"}[5m]))',
   hint: () => "A range vector or a string is evaluated once, at the end of the time range.",
   hasRange: (text) => !needsInstant(text),
-  fieldQuery, aggregateOf, tagFilter, prepare, complete, usesPolicy: true,
+  fieldQuery, aggregateOf, tagFilter, prepare, complete, usesPolicy: true, unaggregated: "one sample per step",
 };
 
 function prepare({q, db, rp, range, as}) {
@@ -39,7 +39,7 @@ function prepare({q, db, rp, range, as}) {
     text: params.query, path, params,
     nothing: as === "table" && !needsInstant(q)
       ? "No series match at the end of the time range. Select Chart to see earlier values."
-      : "No series match in this time range.",
+      : "No series match in this time range. A step sees only the last five minutes, so choose an aggregate for sparse data.",
     async read({signal}, points) {
       const {all, isString, warnings} = await evaluate(signal);
       const count = all.reduce((sum, {samples}) => sum + samples.length, 0);
