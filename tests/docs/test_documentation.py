@@ -204,6 +204,10 @@ def test_getting_started_concepts_and_guides_stay_within_their_word_limit() -> N
     assert sum(word_counts("getting-started", "concepts", "guides").values()) <= 45_000
 
 
+def test_the_whole_manual_stays_within_its_word_limit() -> None:
+    assert sum(len(page(relative(path)).split()) for path in DOCS.rglob("*.md")) <= 115_000
+
+
 def test_the_version_is_in_the_changelog() -> None:
     from dsdbd.version import VERSION
 
