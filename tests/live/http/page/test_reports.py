@@ -56,7 +56,7 @@ def test_each_problem_is_found_within_three_clicks(cluster, page):
     assert third.address in column(page, "Disks", "Node")
     assert "The tag request_id of requests" in page.text()
     page.click_text("preview their deletion")
-    page.wait_text("5,000")
+    page.until("[...document.querySelectorAll('.answer td')].some(cell => /^5,?000$/.test(cell.innerText))")
     page.click_text("Storage")
     page.click("[name=find]")
     page.write("request_id")
