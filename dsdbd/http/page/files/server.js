@@ -5,6 +5,9 @@ import {askLogin, authorization, userName} from "./login.js";
 import {identifier} from "./quoting.js";
 
 export const WARNING_HEADER = "X-DSDB-Warning";
+/** The database of the nodes' internal statistics, which is listed last. */
+export const INTERNAL = "_internal";
+export const internalLast = (one, other) => (one === INTERNAL) - (other === INTERNAL);
 // Without "omit" or this header, the browser would show its own password dialog.
 const CREDENTIALS = EMBEDDED_API ? "same-origin" : "omit";
 const EMBEDDED = EMBEDDED_API ? {"X-DSDB-Embedded": "1"} : {};

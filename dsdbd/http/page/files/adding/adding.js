@@ -4,12 +4,12 @@ import {noteAddress} from "../address.js";
 import {databaseForm} from "../databases/create.js";
 import {h, notice, put} from "../dom.js";
 import {fieldRow, select} from "../forms.js";
-import {getJson, rows} from "../server.js";
+import {getJson, INTERNAL, rows} from "../server.js";
 import {pointForm} from "./point.js";
 import {uploadForm} from "./upload.js";
 
 export async function show(root, {db}, signal) {
-  const names = (await rows("SHOW DATABASES", {signal})).map(({name}) => name).filter((name) => name !== "_internal");
+  const names = (await rows("SHOW DATABASES", {signal})).map(({name}) => name).filter((name) => name !== INTERNAL);
   const limits = await getJson("import", signal).catch((error) => {
     if (error.status !== 403) throw error;
   });

@@ -21,7 +21,7 @@ export async function show(root, {db = ""}, signal) {
   }
   const policies = await read();
 
-  /** `setting.clause(policy)` returns the end of the statement, and `setting.deletes()` whether it can delete data. */
+  /** `clause()` returns the end of the statement, and `deletes()` whether it can delete data. */
   function formOf(policy, {title, hint, fields, clause, deletes}) {
     const statement = () => `ALTER RETENTION POLICY ${identifier(policy.name)} ON ${identifier(db)} ${clause()}`;
     return makeForm({

@@ -1,6 +1,7 @@
 /** The schema tree of databases, retention policies, measurements, fields and tags, with a measurement search. */
 
 import {h, notice, put} from "../dom.js";
+import {internalLast} from "../server.js";
 
 const MOST = 200;
 const PAUSE_MS = 120;
@@ -31,7 +32,7 @@ export function makeSchema(names, {db, rp}, on) {
 
   async function showDatabases(current) {
     chosen = current;
-    const databases = [...await names.databases()].sort((one, other) => (one === "_internal") - (other === "_internal"));
+    const databases = [...await names.databases()].sort(internalLast);
     if (!databases.includes(chosen)) chosen = databases[0] ?? "";
     put(list, databases.map((name) => h("li", {},
       h("button", {

@@ -4,8 +4,7 @@ import {apiAddress} from "../address.js";
 import {h, put, snippet} from "../dom.js";
 import {userName} from "../login.js";
 import {identifier, shellWord} from "../quoting.js";
-import {getJson, prometheusPath} from "../server.js";
-import {INTERNAL} from "./facts.js";
+import {getJson, INTERNAL, prometheusPath} from "../server.js";
 
 const LOOPBACK = /^(?:localhost$|127\.|::1$)/;
 

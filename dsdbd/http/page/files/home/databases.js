@@ -4,7 +4,7 @@ import {addressOf} from "../address.js";
 import {secondsOf} from "../databases/period.js";
 import {h} from "../dom.js";
 import {counted, duration, wholeNumber} from "../format.js";
-import {INTERNAL} from "./facts.js";
+import {INTERNAL} from "../server.js";
 
 /** Returns a table of the databases whose names contain `part`, ignoring case. `contents` holds their details. */
 export function databaseTable(names, contents, part, isAdministrator) {

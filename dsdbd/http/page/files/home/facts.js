@@ -1,10 +1,8 @@
 /** Fetches the data for the Start view: the databases, and the status of the node and its cluster. */
 
 import {identifier} from "../quoting.js";
-import {getHealth, getJson, readableDatabases, resultsOf, rows, rowsOf} from "../server.js";
+import {getHealth, getJson, internalLast, readableDatabases, resultsOf, rows, rowsOf} from "../server.js";
 
-/** The database of the nodes' internal statistics, which is listed last. */
-export const INTERNAL = "_internal";
 /** The maximum number of databases for which details are fetched. */
 const MOST = 500;
 /** The number of databases per request. A single request for all of them would be listed as a slow query. */
@@ -13,7 +11,7 @@ const TOGETHER = 40;
 /** Returns the database names in display order. */
 export async function askNames(signal) {
   return (await rows("SHOW DATABASES", {signal})).map(({name}) => name).sort((one, other) =>
-    (one === INTERNAL) - (other === INTERNAL) || one.localeCompare(other, undefined, {numeric: true}));
+    internalLast(one, other) || one.localeCompare(other, undefined, {numeric: true}));
 }
 
 /**

@@ -5,9 +5,10 @@ import {h, notice, put} from "../dom.js";
 import {duration} from "../format.js";
 import {renew} from "../renew.js";
 import {repeat} from "../repeat.js";
+import {INTERNAL} from "../server.js";
 import {makeConnections} from "./connect.js";
 import {databaseTable} from "./databases.js";
-import {askContents, askNames, askNode, INTERNAL} from "./facts.js";
+import {askContents, askNames, askNode} from "./facts.js";
 import {administratorForm, invitation} from "./first_steps.js";
 
 const REFRESH_S = 4;

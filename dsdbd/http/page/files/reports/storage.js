@@ -4,12 +4,12 @@ import {bar, h, notice} from "../dom.js";
 import {bytes, counted, wholeNumber} from "../format.js";
 import {identifier} from "../quoting.js";
 import {renew} from "../renew.js";
+import {INTERNAL} from "../server.js";
 import {link, sum, totals, visible} from "./cells.js";
 import {showReport} from "./report.js";
 import {runawayNotice} from "./runaway.js";
 import {makeTable} from "./table.js";
 
-const INTERNAL = "_internal";
 const FULL = 0.9;
 const SOON_DAYS = 14;
 const DATABASE = {key: "database", label: "Database"};

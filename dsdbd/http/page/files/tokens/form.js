@@ -4,7 +4,7 @@ import {apiAddress} from "../address.js";
 import {h, notice, put, snippet} from "../dom.js";
 import {fieldRow, makeForm} from "../forms.js";
 import {identifier, literal, shellWord} from "../quoting.js";
-import {query, rowsOf, warningsOf} from "../server.js";
+import {internalLast, query, rowsOf, warningsOf} from "../server.js";
 
 const LIFETIMES = {"": "Never", "1d": "In a day", "30d": "In 30 days", "90d": "In 90 days", "365d": "In a year"};
 
@@ -53,7 +53,7 @@ function writeCommand(params, token) {
 
 /** Returns each database, followed by its retention policies. */
 function placesOf(buckets) {
-  const names = [...new Set(buckets.map(({database}) => database))].sort((one, other) => (one === "_internal") - (other === "_internal"));
+  const names = [...new Set(buckets.map(({database}) => database))].sort(internalLast);
   return names.flatMap((database) => [
     {label: database, scope: identifier(database), params: {db: database}},
     ...buckets.filter((one) => one.database === database).map(({name, retentionPolicy}) => {

@@ -4,7 +4,7 @@ import {h, notice, put} from "../dom.js";
 import {confirmed, fieldRow, makeForm, select, textInput} from "../forms.js";
 import {keepLogin, openAccessNotice, userName} from "../login.js";
 import {identifier, literal} from "../quoting.js";
-import {query, rows, rowsOf} from "../server.js";
+import {internalLast, query, rows, rowsOf} from "../server.js";
 
 const ACCESS = {READ: "read", WRITE: "write", "ALL PRIVILEGES": "read and write"};
 const MASKED = "'…'";
@@ -55,7 +55,7 @@ export async function show(root, params, signal) {
     put(root, h("h1", {}, "Users"), notice("info", "Only an administrator can manage users."));
     return;
   }
-  const databases = (await rows("SHOW DATABASES", {signal})).map(({name}) => name).sort((one, other) => (one === "_internal") - (other === "_internal"));
+  const databases = (await rows("SHOW DATABASES", {signal})).map(({name}) => name).sort(internalLast);
   put(root, h("h1", {}, "Users"), openAccessNotice(),
     h("p", {class: "hint"}, "A user is for a person. For a device or a program, create a ", h("a", {href: "#tokens"}, "token"), "."),
     h("section", {class: "card", "aria-label": "All users"}, h("h2", {}, "All users"), list, outcome),
