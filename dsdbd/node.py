@@ -326,6 +326,7 @@ async def _open_directories(services: Services) -> None:
         await reject_second_process(node, memory.addresses)
         if memory.addresses and node.addresses.tcp not in memory.addresses:
             await reject_replaced_original(node, marks)
+        node.known_at = memory.addresses
         await asyncio.to_thread(marks.open, node.identity, 0 if node.awaited_peers else memory.number)
         await services.own_vote.yield_to_recovery(memory.recovered_ns)
     await asyncio.to_thread(ensure_temp_dir, node.config.meta.dir / ".temp")

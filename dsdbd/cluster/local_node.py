@@ -80,6 +80,8 @@ class LocalNode(msgspec.Struct, dict=True):
     """Whether this node has generated its secret, or the secret from which the cluster has renewed it."""
     awaited_peers: tuple[str, ...] = ()
     """The peers that are asked to confirm this node's changed address before the node acts as a member."""
+    known_at: frozenset[str] = frozenset()
+    """The addresses that peers had for this node at startup, which include that of an abandoned address change."""
     announced: dict[str, str] = msgspec.field(default_factory=dict)
     """The new addresses that peers have announced but not registered yet, by UUID."""
     pgsql_addresses: list[tuple[str, int]] = msgspec.field(default_factory=list)

@@ -163,6 +163,33 @@ def test_each_of_two_voters_changes_address(cluster: InProcessCluster) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("stopped_after", ["the announcement", "the start", "the move"])
+def test_node_returns_to_its_previous_address(
+    cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch, stopped_after: str
+) -> None:
+    monkeypatch.setattr("dsdbd.cluster.rpc.client._MOVED_S", 3600.0)  # The redirects must not simply expire.
+    nodes = cluster.grow(3)
+    nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")
+    wait_until(lambda: all(node.call(lambda own: len(own.marks.others)) == 2 for node in nodes), "all are probed")
+    moved, ports = nodes[2], (nodes[2].http_port, nodes[2].meta_port)
+    if stopped_after == "the announcement":
+        moved.kill()
+        meta_dir = moved.root / "meta"
+        asyncio.run(take_address(load_identity(meta_dir), f"{moved.host}:{free_port()}", meta_dir, LinkSecurity()))
+    else:
+        move(moved)
+        if stopped_after == "the move":
+            wait_known(cluster)
+        moved.kill()
+    moved.http_port, moved.meta_port = ports
+    moved.start()
+    wait_known(cluster)
+    for node in nodes:
+        wait_until(lambda node=node: node.write("m v=1 1", db="d", consistency="all").status == 204, "all are reached")
+        wait_until(lambda node=node: node.get("/health").json["status"] == "pass", "the node is healthy")
+
+
+@pytest.mark.slow
 def test_node_remains_member_during_address_change(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     witness = cluster.add(join=[nodes[0].meta_address], settings={"meta": ["enabled = false"]}).start()

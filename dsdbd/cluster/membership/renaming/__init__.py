@@ -14,7 +14,8 @@ Both the registration in the metadata and the Raft voter are tied to an address,
 step 1 or, in the phase ``joining``, continues to join.
 
 Peers tell a starting node which address they have for it. If a process with the same identity runs at that address,
-such as a copy that was started first, the starting node exits.
+such as a copy that was started first, the starting node exits. Otherwise, the node announces its current address,
+which also ends the redirects of an address change that it has abandoned.
 
 Before step 1, ``copies`` makes sure that the directories are not an outdated copy of the member.
 

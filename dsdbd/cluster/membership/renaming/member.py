@@ -48,16 +48,19 @@ class Renaming:
         node = self._node
         assert node.identity is not None
         names = addresses_by_uuid(node.metadata.state).get(node.uuid, set())
-        former = tuple(sorted((names | {node.identity.tcp_addr}) - {node.addresses.tcp}))
+        former = tuple(sorted((names | node.known_at | {node.identity.tcp_addr}) - {node.addresses.tcp}))
         async with asyncio.TaskGroup() as group:
-            group.create_task(register_changes(node, self._marks))
+            registering = group.create_task(register_changes(node, self._marks))
             if former:
                 node.health.register_warnings("address", self._problems)
-                group.create_task(self._announce(AddressChange(node.uuid, former, node.addresses.tcp)))
+                group.create_task(self._announce(AddressChange(node.uuid, former, node.addresses.tcp), registering))
                 group.create_task(self._change_vote())
 
-    async def _announce(self, change: AddressChange) -> None:
-        """Keep announcing this node's new address until the metadata on every peer has it."""
+    async def _announce(self, change: AddressChange, registering: asyncio.Task[None]) -> None:
+        """Keep announcing this node's new address until the metadata on every peer has it.
+
+        Until ``registering`` is done, this node's metadata may be too old to list every peer.
+        """
         node, pause_s = self._node, _FIRST_PAUSE_S
         knowing: set[str] = set()
         moved: set[str] = set()
@@ -76,7 +79,8 @@ class Renaming:
                 return
             moved = {address for answer in answers.values() for address in answer.addresses}
             knowing |= {address for address, answer in answers.items() if answer.known}
-            if not self._has_former_vote() and knowing >= addresses_of_others(node.metadata.state, node.uuid):
+            is_current = registering.done() and not self._has_former_vote()
+            if is_current and knowing >= addresses_of_others(node.metadata.state, node.uuid):
                 return
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)
