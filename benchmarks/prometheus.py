@@ -47,7 +47,7 @@ def options() -> argparse.Namespace:
     parser.add_argument("--scrapes", type=int, default=20)
     parser.add_argument("--samples", default="500,2000", help="samples per request; one run for each number")
     parser.add_argument("--connections", type=int, default=8)
-    parser.add_argument("--systems", default=",".join(SYSTEMS))
+    parser.add_argument("--systems", default="dsdb,influxdb,victoria-metrics")
     parser.add_argument("--disk", action="store_true", help="also measure the disk space per sample")
     parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     return parser.parse_args()

@@ -87,7 +87,7 @@ CASES = (
 
 
 class Prometheus(System):
-    """A Prometheus server from Debian that receives remote write and keeps all samples in its head block."""
+    """A Prometheus server that receives remote write and keeps all samples in its head block."""
 
     name = "prometheus"
     program = "prometheus"

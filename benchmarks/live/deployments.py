@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from benchmarks._cluster import DATABASE, WRITE_PATH, create_database
 from benchmarks._program import print_progress
-from benchmarks.tsbs.systems import Dsdb, Influxdb, System, VictoriaMetrics
+from benchmarks.tsbs.systems import Dsdb, Influxdb, Influxdb2, System, VictoriaMetrics
 from tests.live.daemons import Daemon, wait_until
 
 if TYPE_CHECKING:
@@ -53,6 +53,7 @@ LAYOUTS = {
     layout.name: layout
     for layout in (
         Layout("influxdb", "InfluxDB", Influxdb),
+        Layout("influxdb2", "InfluxDB 2.x", Influxdb2),
         Layout("dsdb-1", "DSDB, one node", Dsdb),
         Layout("dsdb-auth", "DSDB, one node, authentication and limits", Dsdb, secured=True),
         Layout("dsdb-p2", "DSDB, one service with two processes", Dsdb, processes=2),
@@ -87,6 +88,8 @@ class Deployment:
         self._daemons = [server.daemon for server in self.servers if isinstance(server, Dsdb)]
         credentials = base64.b64encode(f"{_USER}:{_PASSWORD}".encode()).decode()
         self._authorization = f"Authorization: Basic {credentials}\r\n" if layout.secured else ""
+        if layout.system.token:
+            self._authorization = f"Authorization: Token {layout.system.token}\r\n"
         for server in self.servers:
             server.flushes_early = is_loading
         self._configure_daemons()

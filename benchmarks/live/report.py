@@ -6,7 +6,17 @@ from benchmarks.live.deployments import LAYOUTS
 from benchmarks.live.run import KIND_PREFIX, Metrics
 from benchmarks.tsbs.report import markdown, number
 
-_ROW_ORDER = ("influxdb", "victoria-metrics", "dsdb-1", "dsdb-auth", "dsdb-p2", "dsdb-2", "dsdb-3", "dsdb-5")
+_ROW_ORDER = (
+    "influxdb",
+    "influxdb2",
+    "victoria-metrics",
+    "dsdb-1",
+    "dsdb-auth",
+    "dsdb-p2",
+    "dsdb-2",
+    "dsdb-3",
+    "dsdb-5",
+)
 _LATENCIES = {
     "panel_p50_ms": "panel p50, ms",
     "panel_p99_ms": "panel p99, ms",
@@ -30,6 +40,7 @@ _TABLES = {
 }
 _RATIOS = (
     ("panels/s, one node / InfluxDB", "live_panels_per_s", "dsdb-1", "influxdb"),
+    ("panels/s, one node / InfluxDB 2.x", "live_panels_per_s", "dsdb-1", "influxdb2"),
     ("panels/s, two processes / InfluxDB", "live_panels_per_s", "dsdb-p2", "influxdb"),
     ("panels/s, two processes / VictoriaMetrics", "live_panels_per_s", "dsdb-p2", "victoria-metrics"),
     ("panels/s, three nodes / InfluxDB", "live_panels_per_s", "dsdb-3", "influxdb"),

@@ -18,7 +18,7 @@ from benchmarks.live.deployments import Deployment, Layout
 from benchmarks.live.panels import DASHBOARD, REPORT, SMALL_QUERY
 from benchmarks.live.traffic import Measurement, Traffic
 from benchmarks.tsbs.compare import difference
-from benchmarks.tsbs.systems import Dsdb, Influxdb, ServerFailed
+from benchmarks.tsbs.systems import Dsdb, Influxdb, Influxdb2, ServerFailed
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -140,7 +140,7 @@ class Run:
     def _verify(self, layout: Layout, traffic: Traffic) -> None:
         """Store InfluxDB's results, or compare the results of every DSDB node with those for the same rows."""
         path = self._plan.loaded / f"influxdb-results-{traffic.now_ms}.json"
-        if layout.system is Influxdb:
+        if layout.system in (Influxdb, Influxdb2):
             path.write_text(json.dumps(traffic.results()[0]))
         elif layout.system is Dsdb:
             count = 0

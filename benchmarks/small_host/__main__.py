@@ -56,8 +56,8 @@ def idle(server: Server, arguments: argparse.Namespace) -> Figures:
     }
 
 
-def _post(connection: http.client.HTTPConnection, body: str) -> None:
-    connection.request("POST", "/write?db=home&precision=s", body)
+def _post(server: Server, connection: http.client.HTTPConnection, body: str) -> None:
+    connection.request("POST", f"/write?{server.parameters}&precision=s", body)
     response = connection.getresponse()
     assert (text := response.read()) == b"", text
 
@@ -73,7 +73,7 @@ def sensors(server: Server, arguments: argparse.Namespace) -> Figures:
                 written = server.device.written_bytes()
             sensor = number % _SENSORS
             line = f"unit{sensor % 12},domain=sensor,entity_id=sensor_{sensor} value={values.uniform(15, 25):.1f}"
-            _post(connection, line)
+            _post(server, connection, line)
     hours = requests * _SENSOR_PERIOD_S / _SENSORS / 3600
     return {"400 sensors, GB written per hour": (server.device.written_bytes() - written) / 1e9 / hours}
 
@@ -101,7 +101,7 @@ def size(server: Server, limit_bytes: int) -> Figures:
             for first in range(0, steps, 10):
                 times = [first_s + 3600 * group + step for step in range(first, min(first + 10, steps))]
                 body = "".join(f"m,s={one} {values.choice(choices)} {at}\n" for at in times for one in range(_SERIES))
-                _post(connection, body)
+                _post(server, connection, body)
                 sent += len(body)
             events = (server.device.path.parent / "log").read_text()
             stored = sum(map(int, re.findall(r'"shard group deleted for size".*"bytes": ?(\d+)', events)))

@@ -1,4 +1,4 @@
-"""DSDB and InfluxDB with their default settings, including self-monitoring, each on its own device."""
+"""DSDB and InfluxDB 2.x with their default flush and self-monitoring settings, each on its own device."""
 
 from __future__ import annotations
 
@@ -9,11 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks.small_host.device import Device, loop_device
-from tests.live.daemons import Daemon, free_port, wait_until
+from benchmarks.tsbs.systems import Influxdb2
+from tests.live.daemons import Daemon, wait_until
 from tests.live.preloaded import DSDBD
 
 SETTINGS = {
-    "influxdb": (),
+    "influxdb2": (),
     "dsdb": (),
     "dsdb-sync-10s": ('wal-sync-interval = "10s"',),
 }
@@ -27,24 +28,28 @@ class Server:
     api: Daemon
     pid: int
     device: Device
-
-
-def _influxd(api: Daemon) -> list[str]:
-    root, path = api.root, api.root / "influxdb.conf"
-    path.write_text(
-        f'reporting-disabled = true\nbind-address = "{api.host}:{free_port()}"\n[meta]\ndir = "{root}/meta"\n'
-        f'[data]\ndir = "{root}/data"\nwal-dir = "{root}/wal"\n[http]\nbind-address = "{api.address}"\n'
-    )
-    return ["influxd", "-config", str(path)]
+    parameters: str
+    """The URL parameters of a write."""
 
 
 @contextlib.contextmanager
-def running(name: str, directory: Path, prefix: Sequence[str] = ()) -> Iterator[Server]:
-    """Run a system with the database ``home``. Its log is on another device."""
-    with loop_device(directory) as device, (directory / "log").open("wb") as log:
+def _influxdb(device: Device) -> Iterator[Server]:
+    system = Influxdb2(device.path, "home")
+    system.flushes_early = False
+    with system:
+        system.create_database()
+        assert system.process is not None
+        api = Daemon(device.path, system.host, system.port)
+        yield Server(api, system.process.pid, device, system.database_parameters())
+
+
+@contextlib.contextmanager
+def _dsdb(name: str, device: Device, prefix: Sequence[str]) -> Iterator[Server]:
+    """Run DSDB. Its log is on another device."""
+    with (device.path.parent / "log").open("wb") as log:
         api = Daemon(device.path, settings={"data": SETTINGS[name]}, monitored=True, balanced=True)
-        command = _influxd(api) if name == "influxdb" else [str(DSDBD), "-config", str(api.write_config())]
-        process = subprocess.Popen([*prefix, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        command = [*prefix, str(DSDBD), "-config", str(api.write_config())]
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
         def has_database() -> bool:
             with contextlib.suppress(OSError, ValueError):
@@ -53,7 +58,17 @@ def running(name: str, directory: Path, prefix: Sequence[str] = ()) -> Iterator[
 
         try:
             wait_until(has_database, f"{name} has started", 60)
-            yield Server(api, process.pid, device)
+            yield Server(api, process.pid, device, "db=home")
         finally:
             process.kill()
             process.wait()
+
+
+@contextlib.contextmanager
+def running(name: str, directory: Path, prefix: Sequence[str] = ()) -> Iterator[Server]:
+    """Run a system with the database ``home``."""
+    with (
+        loop_device(directory) as device,
+        _influxdb(device) if name == Influxdb2.name else _dsdb(name, device, prefix) as server,
+    ):
+        yield server

@@ -198,7 +198,7 @@ class Run:
     def compared(self) -> dict[str, dict[str, str]]:
         """Return ``equal`` or the first difference in the results, for each query type and pair of systems."""
         found: dict[str, dict[str, str]] = {}
-        base, *others = sorted(self.plan.systems, key=("influxdb", "dsdb", "victoria-metrics").index)
+        base, *others = sorted(self.plan.systems, key=("influxdb", "influxdb2", "dsdb", "victoria-metrics").index)
         for kind in KINDS if "queries" in self.plan.phases else ():
             query = queries(kind, self.plan.workload, 1)[0]
             found[kind] = {}

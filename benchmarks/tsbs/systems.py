@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from benchmarks.tsbs.queries import Query
 
 HOST = "127.0.0.1"
+_USER = "benchmark"
 _START_TIMEOUT_S = 900.0
 _STOP_TIMEOUT_S = 900.0
 _SETTLE_TIMEOUT_S = 900.0
@@ -57,6 +58,8 @@ class System(ABC):
     """
     flushes_early = True
     """Whether a shard is flushed and compacted seconds after its last write, instead of after the default interval."""
+    token = ""
+    """The token that every write and query needs, if the server cannot run without authentication."""
 
     def __init__(self, root: Path, database: str = "benchmark", host: str = HOST) -> None:
         self.root = root
@@ -173,9 +176,13 @@ class System(ABC):
         with self.connect() as connection:
             return connection.get(path + ("?" + urllib.parse.urlencode(parameters) if parameters else ""))
 
+    def database_parameters(self) -> str:
+        """Return the URL parameters that select the database and authenticate a request."""
+        return f"db={self.database}" + (f"&u={_USER}&p={self.token}" if self.token else "")
+
     def write_target(self) -> Target:
         """Return the address and path that the load generator writes to."""
-        return Target(self.host, self.port, f"/write?db={self.database}")
+        return Target(self.host, self.port, f"/write?{self.database_parameters()}")
 
     @abstractmethod
     def create_database(self) -> None:
@@ -237,8 +244,7 @@ class InfluxApi(System):
     def statement(self, text: str) -> dict[str, Any]:
         """POST a statement and return its result. Raise ServerFailed with the server's error if it fails."""
         with self.connect() as connection:
-            parameters = urllib.parse.urlencode({"q": text, "db": self.database})
-            response = connection.post(f"/query?{parameters}")
+            response = connection.post(self.influxql_path(text))
         document = json.loads(response.body)
         result = document.get("results", [{}])[0]
         if "error" in document or "error" in result:
@@ -254,8 +260,8 @@ class InfluxApi(System):
         return self.influxql_path(query.influxql)
 
     def influxql_path(self, text: str) -> str:
-        """Return the path of the GET request for a read-only statement."""
-        return f"/query?{urllib.parse.urlencode({'db': self.database, 'q': text})}"
+        """Return the path of the request for a statement."""
+        return f"/query?{self.database_parameters()}&{urllib.parse.urlencode({'q': text})}"
 
 
 class Dsdb(InfluxApi):
@@ -378,8 +384,48 @@ def influxdb_is_busy(variables: dict[str, Any]) -> bool:
     )
 
 
+class Influxdb2(InfluxApi):
+    """An InfluxDB 2.x server with the settings of ``Influxdb``, used through its 1.x API."""
+
+    name = "influxdb2"
+    program = os.environ.get("INFLUXD2", "influxd2")
+    token = "benchmark-token"
+
+    def _command(self) -> list[str]:
+        early = ["--storage-cache-snapshot-write-cold-duration=2s", "--storage-compact-full-write-cold-duration=2s"]
+        return [
+            str(self.program),
+            "--reporting-disabled",
+            f"--http-bind-address={self.host}:{self.port}",
+            *(f"--{name}-path={self.root}/{name}" for name in ("bolt", "engine", "sqlite")),
+            "--log-level=warn",
+            "--storage-cache-max-memory-size=0",
+            "--storage-write-timeout=60s",
+            *(early if self.flushes_early else ()),
+        ]
+
+    def _ready(self) -> bool:
+        return self.get("/api/v2/setup").status == 200
+
+    def create_database(self) -> None:
+        """Run the initial setup. The 1.x API maps the name of the database to the bucket of the same name."""
+        setup = {"username": _USER, "password": self.token, "org": _USER, "bucket": self.database, "token": self.token}
+        with self.connect() as connection:
+            response = connection.post("/api/v2/setup", json.dumps(setup).encode())
+        if response.status != 201:
+            raise ServerFailed(f"{self.name}: setup: {response.status} {response.body[:500]!r}")
+
+    def data_directory(self) -> Path:
+        """Return the directory that contains the shards and their series index."""
+        return self.root / "engine" / "data"
+
+    def _busy(self) -> bool:
+        pattern = rb"^storage_(?:cache_inuse_bytes|compactions_active)\{.*\} (\S+)$"
+        return any(map(float, re.findall(pattern, self.get("/metrics").body, re.M)))
+
+
 class VictoriaMetrics(System):
-    """A VictoriaMetrics server from Debian. It acknowledges writes from memory and flushes them in the background."""
+    """A VictoriaMetrics server. It acknowledges writes from memory and flushes them in the background."""
 
     name = "victoria-metrics"
     program = "victoria-metrics"
@@ -440,4 +486,4 @@ class VictoriaMetrics(System):
         return any(int(count) for count in re.findall(r'^vm_active_merges\{type="storage/[^}]*\} (\d+)', text, re.M))
 
 
-SYSTEMS: dict[str, type[System]] = {system.name: system for system in (Dsdb, Influxdb, VictoriaMetrics)}
+SYSTEMS: dict[str, type[System]] = {system.name: system for system in (Dsdb, Influxdb, Influxdb2, VictoriaMetrics)}

@@ -109,4 +109,4 @@ def test_inputs_store_every_line_of_a_slow_sender() -> None:
 def test_unknown_system_is_rejected(tmp_path: Path) -> None:
     done = run(tsbs.main, tmp_path, "--systems", "dsdb,cassandra")
     assert done.returncode == 1
-    assert "unknown system cassandra; choose from dsdb, influxdb, victoria-metrics" in done.stderr
+    assert "unknown system cassandra; choose from dsdb, influxdb, influxdb2, victoria-metrics" in done.stderr
