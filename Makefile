@@ -6,7 +6,7 @@ STAMP := $(VENV)/.stamp
 RUN_STAMP := $(VENV)/.run-stamp
 TOOLS := build/tools
 
-.PHONY: help setup run test test-system check lint types layers compatibility reference clients mutation soak fault containers add-on arm64 bench docs format dependencies deb dist distcheck clean
+.PHONY: help setup run test test-system check lint types layers compatibility reference clients mutation soak fault containers add-on arm64 bench bench-loads docs format dependencies deb dist distcheck clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -110,33 +110,35 @@ arm64: setup     ## build the release files and the image for arm64, and test th
 	packaging/arm64.sh make dist
 	$(BIN)/pytest -v tests/packaging/manual/arm64.py
 
-bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; needs an idle host
+# The idle servers are observed for an hour, during the other benchmarks.
+bench: setup     ## measure the figures in docs/benchmarks.md; needs root, an idle host and the other databases
 	$(call install_extra,bench)
-	$(BIN)/python -m benchmarks.live --systems influxdb,victoria-metrics,dsdb-1,dsdb-p2,dsdb-3 --alternate --rounds 12 --seconds 2
-	$(BIN)/python -m benchmarks.live --systems influxdb,victoria-metrics,dsdb-1,dsdb-auth --phases report,queries,writes \
+	$(BIN)/python -m benchmarks.small_host --only idle --out var/bench/idle & idle=$$!; \
+	$(MAKE) --no-print-directory bench-loads; loads=$$?; wait $$idle && exit $$loads
+
+bench-loads:
+	$(BIN)/python -m benchmarks.live --systems influxdb2,victoria-metrics,dsdb-1,dsdb-p2,dsdb-3 --alternate \
+		--rounds 12 --seconds 2
+	$(BIN)/python -m benchmarks.live --systems influxdb2,victoria-metrics,dsdb-1 --phases queries,writes \
 		--rounds 3 --seconds 5 --out var/bench/phases
-	$(BIN)/python -m benchmarks.tsbs --ingest --queries --restart --mixed --one-point --hours 12 --runs 10 --budget-s 1
-	$(BIN)/python -m benchmarks.tsbs --disk
-	$(BIN)/python -m benchmarks.household
-	$(BIN)/python -m benchmarks.small_host
-	$(BIN)/python -m benchmarks.downsampling
-	$(BIN)/python -m benchmarks.cardinality --systems dsdb
-	$(BIN)/python -m benchmarks.sql
-	$(BIN)/python -m benchmarks.flight
-	$(BIN)/python -m benchmarks.replication --seconds 8 --rounds 4
-	$(BIN)/python -m benchmarks.cluster_times --idle-s 20
-	$(BIN)/python -m benchmarks.meta_commit
-	$(BIN)/python -m benchmarks.prometheus
-	$(BIN)/python -m benchmarks.prometheus --systems dsdb --disk --samples 500
+	$(BIN)/python -m benchmarks.tsbs --systems dsdb,influxdb2,victoria-metrics --hours 12 --runs 10 --budget-s 1 \
+		--ingest --queries --restart --mixed --one-point --disk
+	$(BIN)/python -m benchmarks.iot
+	$(BIN)/python -m benchmarks.promql --seconds 2
 	$(BIN)/python -m benchmarks.prometheus --systems dsdb --disk --samples 500 --scrapes 100
-	$(BIN)/python -m benchmarks.remote_write --scrapes 200
-	$(BIN)/python -m benchmarks.promql
-	$(BIN)/python -m benchmarks.inputs
-	$(BIN)/python -m benchmarks.page --idle-s 40
-	$(BIN)/python -m benchmarks.moving
-	$(BIN)/python -m benchmarks.stalls
-	$(BIN)/python -m benchmarks.fairness
-	$(BIN)/python -m benchmarks.scale --length 2
+	$(BIN)/python -m benchmarks.sql
+	$(BIN)/python -m benchmarks.household --systems dsdb,influxdb2 --only import,questions,measurements
+	$(BIN)/python -m benchmarks.cardinality --systems dsdb
+	$(BIN)/python -m benchmarks.replication --seconds 8 --rounds 4
+	$(BIN)/python -m benchmarks.cluster_times
+	$(BIN)/python -m benchmarks.downsampling
+	$(BIN)/python -m benchmarks.small_host --only sensors,size --sensors-s 60
+	$(BIN)/python -m benchmarks.aged --only ingestion --systems dsdb,victoria-metrics
+	$(BIN)/python -m benchmarks.aged --only large-shard --systems dsdb,victoria-metrics
+	$(BIN)/python -m benchmarks.inputs --systems dsdb --only graphite,udp
+	$(BIN)/python -m benchmarks.aged --only churn --systems dsdb,victoria-metrics
+	$(BIN)/python -m benchmarks.scale --sizes 1,3,6,12 --passes idle,cpu --connections few --length 2 \
+		--idle-s 20 --workloads agent-write,host-panel,week-panel,host-promql,fleet-panel,remote-write,bulk-write
 
 format: setup    ## format the code and apply safe lint fixes
 	$(BIN)/ruff check --fix-only --quiet .
