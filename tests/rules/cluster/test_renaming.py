@@ -163,19 +163,21 @@ def test_each_of_two_voters_changes_address(cluster: InProcessCluster) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("stopped_after", ["the announcement", "the start", "the move"])
+@pytest.mark.parametrize("stopped_after", ["the announcement", "announcing its other port", "the start", "the move"])
 def test_node_returns_to_its_previous_address(
     cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch, stopped_after: str
 ) -> None:
     monkeypatch.setattr("dsdbd.cluster.rpc.client._MOVED_S", 3600.0)  # The redirects must not simply expire.
+    monkeypatch.setattr("dsdbd.cluster.membership.bootstrap._HELLO_TIMEOUT_S", 3600.0)
     nodes = cluster.grow(3)
     nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")
     wait_until(lambda: all(node.call(lambda own: len(own.marks.others)) == 2 for node in nodes), "all are probed")
     moved, ports = nodes[2], (nodes[2].http_port, nodes[2].meta_port)
-    if stopped_after == "the announcement":
+    if "announc" in stopped_after:
         moved.kill()
         meta_dir = moved.root / "meta"
-        asyncio.run(take_address(load_identity(meta_dir), f"{moved.host}:{free_port()}", meta_dir, LinkSecurity()))
+        address = moved.meta_address if "other port" in stopped_after else f"{moved.host}:{free_port()}"
+        asyncio.run(take_address(load_identity(meta_dir), address, meta_dir, LinkSecurity()))
     else:
         move(moved)
         if stopped_after == "the move":

@@ -144,7 +144,8 @@ async def reject_second_process(node: LocalNode, known_at: Collection[str]) -> N
     """
     assert node.identity is not None
     own = node.addresses.tcp
-    for address in {*known_at} - {own, node.identity.tcp_addr}:
+    # This process has bound its other addresses too, and does not respond on them while it starts.
+    for address in {*known_at} - {*msgspec.structs.astuple(node.addresses), node.identity.tcp_addr}:
         try:
             await reject_duplicate(node.peers, AddressChange(node.uuid, (address,), own), address)
         except MembershipRejected as error:
