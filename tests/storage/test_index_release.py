@@ -105,7 +105,14 @@ def test_index_is_full_when_the_written_shard_needs_all_of_it(store: Store) -> N
     assert store.indexed_series(KEY, {"m": keys}).tolist() == [True, False]
 
 
-def test_shards_that_a_backfill_has_left_do_not_make_the_index_full(store: Store) -> None:
+@pytest.fixture
+def manual_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let only the test start rounds of the release task, and never postpone their counts. List it before ``store``."""
+    monkeypatch.setattr("dsdbd.storage.index_release._RELEASE_INTERVAL_S", 3600.0)
+    monkeypatch.setattr("dsdbd.storage.index_release._RECOUNT_DELAY_FACTOR_LOW_MEMORY", 0)
+
+
+def test_shards_that_a_backfill_has_left_do_not_make_the_index_full(manual_rounds: None, store: Store) -> None:
     def write(shard_id: int) -> bool:
         put(store, shard_id, pods(f"s{shard_id}", 300), key_of(shard_id))
         store.shard(shard_id).created_s = -math.inf
