@@ -207,11 +207,12 @@ class MetadataFollower:
         if state.index <= self._metadata.state.index:
             return
         self._metadata.publish(state)
-        await asyncio.to_thread(self._save, state)
+        await asyncio.to_thread(save_cache, self._cache, state)
 
-    def _save(self, state: MetaState) -> None:
-        """Cache the metadata on disk for the next startup; a failure is only logged."""
-        try:
-            write_cache(self._cache, state)
-        except OSError as error:
-            log.warning("cannot cache the metadata", path=str(self._cache), reason=error.strerror)
+
+def save_cache(path: Path, state: MetaState) -> None:
+    """Cache the metadata on disk for the next startup; a failure is only logged."""
+    try:
+        write_cache(path, state)
+    except OSError as error:
+        log.warning("cannot cache the metadata", path=str(path), reason=error.strerror)

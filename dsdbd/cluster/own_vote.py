@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 import structlog
 
-from dsdbd.cluster.metadata_follower import MetadataFollower
+from dsdbd.cluster.metadata_follower import MetadataFollower, save_cache
 from dsdbd.errors import DSDBError, MembershipRejected, StartError, StorageCorrupt
 from dsdbd.meta.identity import Phase, replace_member
 from dsdbd.meta.raft import RaftNode, RaftTimings
 from dsdbd.meta.raft_backend import MetadataStateMachine, RaftBackend, creates_objects
-from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata, write_cache
+from dsdbd.meta.stored_metadata import CACHE_NAME, read_cache, read_metadata, write_cache
 from dsdbd.system.disk.durable_files import fsync_dir, remove_tree
 
 if TYPE_CHECKING:
@@ -76,6 +76,9 @@ class OwnVote:
             self._check_raft_log_exists(identity)
             await self._start_raft()
             self._check_recovery_complete(identity)
+            # The cache is newer than the log if the node stopped before it had caught up as a learner.
+            if cached := await asyncio.to_thread(read_cache, self._node.config.meta.dir / CACHE_NAME):
+                self._node.metadata.adopt(cached)
         self._started.set()
 
     async def take(self, voters: tuple[str, ...], recovered_ns: int) -> None:
@@ -97,6 +100,8 @@ class OwnVote:
                 # A node that is changing its address is already a learner, and must now keep its Raft log.
                 self._offered_s = time.monotonic()
                 return
+            if raft is not None:
+                await self._cache_metadata()
             await node.update_identity(
                 follows=True, voters=voters, recovered_ns=recovered_ns, tcp_addr=node.addresses.tcp
             )
@@ -148,6 +153,7 @@ class OwnVote:
             else:
                 log.warning("meta role removed, continuing as a data node", meta_id=self._identity.meta_id)
             ended = node.metadata.backend
+            await self._cache_metadata()
             follower = self._make_follower(voters)
             await node.update_identity(follows=may_return, voters=voters, meta_id=meta_id, tcp_addr=node.addresses.tcp)
             await self._end_backend(ended)
@@ -200,6 +206,11 @@ class OwnVote:
             is_stopping=node.fatal.done,
         )
         return follower
+
+    async def _cache_metadata(self) -> None:
+        """Cache the metadata before the Raft log is discarded, so that a stopped node always has a copy."""
+        path, state = self._node.config.meta.dir / CACHE_NAME, self._node.metadata.state
+        await asyncio.to_thread(save_cache, path, state)
 
     async def _end_backend(self, backend: Backend | None) -> None:
         if backend is not None and backend.raft is not None and self._listener is not None:

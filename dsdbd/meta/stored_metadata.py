@@ -29,14 +29,17 @@ class StoredMetadata(NamedTuple):
 def read_metadata(meta_dir: Path) -> StoredMetadata:
     """Return the latest metadata in a directory, or an empty state if there is none.
 
+    A non-voter that accepts a vote starts an empty Raft log, so its cache is newer until the log has caught up.
     Raises CorruptData or OSError.
     """
-    stored = read_stored(meta_dir / "raft")
+    stored, cached = read_stored(meta_dir / "raft"), read_cache(meta_dir / CACHE_NAME)
     if stored is None:
-        return StoredMetadata(read_cache(meta_dir / CACHE_NAME) or MetaState(), frozenset())
+        return StoredMetadata(cached or MetaState(), frozenset())
     state = MetaState() if stored.snapshot is None else decode_state(stored.snapshot)
     for index, command in stored.commands:
         state, _ = apply(state, index, command)
+    if cached is not None and cached.index > state.index:
+        state = cached
     return StoredMetadata(state, stored.voters, stored.last_index)
 
 

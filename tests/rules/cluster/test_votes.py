@@ -12,8 +12,10 @@ from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.stored_metadata import CACHE_NAME
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.network import RAFT, Effect, Fault
-from tests.live.daemons import wait_until
+from tests.inprocess.programs import run_dsdbd
+from tests.live.daemons import free_port, wait_until
 from tests.rules.cluster.test_bootstrap import no_traceback
+from tests.rules.cluster.test_renaming import wait_known
 
 pytestmark = pytest.mark.slow
 
@@ -133,3 +135,39 @@ def test_voter_without_raft_is_not_counted_and_gets_its_vote_back(cluster: InPro
     wait_until(lambda: leader.status()["failures_tolerated"]["metadata"] == 1, "the node votes again", 60, 0.5)
     other.kill()
     leader.rows("CREATE DATABASE d")
+
+
+@pytest.mark.parametrize("then", ["restarts alone", "moves", "is recovered"])
+def test_learner_with_an_empty_log_keeps_its_metadata(cluster: InProcessCluster, then: str) -> None:
+    """A voter is killed after it has started a new Raft log, and before it has received any entry."""
+    leader, other, node = sorted(cluster.grow(3), key=lambda one: not one.is_leader())
+    leader.rows("CREATE DATABASE d WITH REPLICATION 3")
+    assert leader.write("m v=1 1", db="d", consistency="all").status == 204
+    known = (leader.address, other.address)
+    fault = Fault(cluster.network, Effect.BLOCK, lambda request, _: node in request[:2])
+    cluster.network.faults.append(fault)
+    with fault:
+        node.call(lambda services: services.own_vote.give_up(known, may_return=True))
+        node.call(lambda services: services.own_vote.take(known, 0))
+        node.kill()
+    if then == "restarts alone":
+        leader.kill()
+        other.kill()
+        node.start(wait=False)
+        cluster.advance(5)
+        assert ["d"] in node.rows("SHOW DATABASES")
+        leader.start(wait=False)
+        other.start()
+    elif then == "moves":
+        node.http_port, node.meta_port = free_port(), free_port()
+        node.start()
+        wait_known(cluster)
+        wait_until(lambda: node.address in voters(leader), "the node votes at its new address", 60, 0.5)
+    else:
+        leader.kill()
+        other.kill()
+        done = run_dsdbd("recover", "-config", node.root / "dsdb.conf", "-yes")
+        assert done.returncode == 0, done.stderr
+        node.start()
+    assert [row[1] for row in node.rows("SELECT v FROM m", db="d")] == [1]
+    no_traceback(cluster.daemons)
