@@ -6,7 +6,7 @@ tsbs_generate_data, tsbs_generate_queries, tsbs_load_influx and tsbs_run_queries
 the data and the queries, send them, and measure the rates and latencies. The queries run one at a time on compacted
 data. TSBS ignores errors inside a response, so the first response to each type of query is checked and compared.
 
-Prints a table and writes iot.json and iot.md. Exits with status 1 if a query fails in DSDB or the results differ.
+Prints a table and writes iot.json and iot.md. Exits with status 1 if a query fails or the results differ.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from benchmarks._program import installed_systems, machine, print_progress, stop
 from benchmarks.tsbs.compare import difference
 from benchmarks.tsbs.report import Line, markdown, number, table
 from benchmarks.tsbs.run import fresh_server, note_failure
-from benchmarks.tsbs.systems import Dsdb, ServerFailed, System
+from benchmarks.tsbs.systems import Influxdb2, ServerFailed, System
 
 KINDS = (
     "single-last-loc",
@@ -47,6 +47,8 @@ KINDS = (
 )
 _NOT_COMPARED = "high-load"
 """InfluxDB restarts the count of LIMIT in this query's subquery, and so returns outdated rows as well."""
+_NEEDS_INTO = "avg-daily-driving-session"
+"""This query uses SELECT INTO, which InfluxDB 2.x does not have."""
 _PROGRAMS = ("tsbs_generate_data", "tsbs_generate_queries", "tsbs_load_influx", "tsbs_run_queries_influx")
 _START = datetime(2026, 1, 6, tzinfo=UTC)
 _MIN_RUNS, _MAX_RUNS = 3, 100
@@ -115,10 +117,8 @@ class Run:
             output = tsbs("run_queries_influx", **flags, max_queries=1, print_responses="true")
             results = printed_results(output)
             if errors := [result["error"] for result in results if "error" in result]:
-                # InfluxDB 2.x has no SELECT INTO, which one query needs.
-                (self.failures if isinstance(system, Dsdb) else self.notes).append(
-                    f"{system.name}: {kind}: {errors[0]}"
-                )
+                is_expected = kind == _NEEDS_INTO and isinstance(system, Influxdb2)
+                (self.notes if is_expected else self.failures).append(f"{system.name}: {kind}: {errors[0]}")
                 continue
             self.results[kind][system.name] = [result.get("series", []) for result in results]
             runs = min(_MAX_RUNS, max(_MIN_RUNS, round(1000 * self.budget_s / max(median_ms(output), 1))))
