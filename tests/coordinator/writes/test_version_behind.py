@@ -13,6 +13,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -123,6 +124,7 @@ async def write(services: Services, others: list[Owner], level: Consistency) -> 
     return first, told, error
 
 
+@pytest.mark.slow
 @settings(max_examples=by_profile(quick=20, full=50), deadline=None)
 @given(st.lists(owners, min_size=3, max_size=3), st.sampled_from(LEVELS))
 def test_confirmed_writes_are_newer_than_earlier_confirmed_writes(others: list[Owner], level: Consistency) -> None:

@@ -11,6 +11,7 @@ from tests.rules.balancing.growing import Growing, data_id
 from tests.rules.balancing.test_survey import ask
 
 
+@pytest.mark.slow
 def test_a_few_points_stay_where_they_are_until_an_operator_moves_them(cluster):
     world = Growing(cluster, 1, "WITH REPLICATION 1", moves_trifles=False)
     world.write_weeks(5)

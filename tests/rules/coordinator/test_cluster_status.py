@@ -58,6 +58,7 @@ def test_status_distinguishes_healthy_and_degraded_cluster(cluster: InProcessClu
     assert shown(first).returncode == 2
 
 
+@pytest.mark.slow
 def test_node_that_returns_while_the_status_waits_is_up(cluster, monkeypatch):
     monkeypatch.setattr("dsdbd.coordinator.cluster_status._STATUS_TIMEOUT_S", 10.0)
     first, slow, returning = cluster.grow(3)

@@ -224,6 +224,7 @@ def test_backfill_notices_a_rewrite(source: Source, statement: str) -> None:
     assert (response.status, b"copy may be incomplete" in response.body) == (503, True), response
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*is downsampled")
 def test_spark_reads_estimates_only_on_request(source: Source) -> None:
     source.rewrite(DOWNSAMPLE)
@@ -320,6 +321,7 @@ def test_a_response_that_has_started_ends_with_an_error(source: Source) -> None:
         assert b'"error":"ALTER MEASUREMENT changed' in response.read()[-300:]
 
 
+@pytest.mark.slow
 def test_spark_reads_a_stale_replica_only_on_request(cluster: InProcessCluster, tmp_path: Path) -> None:
     stale, *_ = start_stale_replica(cluster)
     source = Source(stale, stale, stale, "d", tmp_path)

@@ -217,6 +217,7 @@ def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Node]) 
     wait_until(lambda: first.write("m,host=new fresh=1 1", db="d").status == 204, "a leader", DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_write_with_unknown_outcome_is_safe_to_retry(nodes: list[Node]) -> None:
     """A hung owner prevents a write at ``all`` from being confirmed. A retry does not duplicate the point."""
     first, _, third = nodes

@@ -156,6 +156,7 @@ def test_server_assigned_timestamps_match_on_all_replicas(nodes: list[Node]) -> 
     assert answers[0] == answers[1] == answers[2]
 
 
+@pytest.mark.slow
 def test_batch_over_many_shard_groups(nodes: list[Node]) -> None:
     create(nodes, "spread", "REPLICATION 2 SHARD DURATION 1h")
     lines = "\n".join(f"cpu,host=h{hour % 7} value={hour} {hour * HOUR_NS}" for hour in range(150))
@@ -169,6 +170,7 @@ def test_batch_over_many_shard_groups(nodes: list[Node]) -> None:
     nodes[0].rows("DROP DATABASE spread NOW")
 
 
+@pytest.mark.slow
 def test_nodes_agree_after_concurrent_writes_of_three_field_types(nodes: list[Node]) -> None:
     create(nodes, "typed", "REPLICATION 3")
     for turn in range(by_profile(quick=6, full=20)):
@@ -209,6 +211,7 @@ def test_all_consistency_levels_succeed_in_healthy_cluster(nodes: list[Node]) ->
         )
 
 
+@pytest.mark.slow
 def test_dropped_databases_and_policies_leave_no_files(nodes: list[Node]) -> None:
     create(nodes, "gone", "REPLICATION 3")
     nodes[0].query("CREATE RETENTION POLICY other ON gone DURATION INF REPLICATION 3")
@@ -231,6 +234,7 @@ def directory(node: Node, *parts: str) -> Path:
     return node.root.joinpath("data", *parts)
 
 
+@pytest.mark.slow
 def test_a_field_may_change_its_type_in_another_shard_group(nodes: list[Node]) -> None:
     create(nodes, "types", "REPLICATION 3 SHARD DURATION 1h")
     first, second, third = nodes

@@ -26,6 +26,7 @@ def post(node, path, document):
     return response.json
 
 
+@pytest.mark.slow
 def test_a_restore_continues_on_another_node(nodes):
     leader, lagging = nodes
     leader.rows("CREATE DATABASE d")
@@ -34,6 +35,7 @@ def test_a_restore_continues_on_another_node(nodes):
     assert lagging.get("/cluster/restore/digests", database="restored", retention="autogen").json == {"digests": {}}
 
 
+@pytest.mark.slow
 def test_another_node_lists_the_moves_that_have_just_begun(cluster, nodes):
     leader, lagging = nodes
     leader.rows("CREATE DATABASE d WITH REPLICATION 1")

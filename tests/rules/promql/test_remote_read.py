@@ -66,6 +66,7 @@ def scrapes(choose, pod, has_native, has_classic, bounds):
     return found
 
 
+@pytest.mark.slow_except(seed=[2])
 @pytest.mark.parametrize("seed", range(by_profile(quick=3, full=50)))
 def test_result_equals_what_was_sent(api, seed):
     choose, sent = random.Random(seed), {}

@@ -40,6 +40,7 @@ def damage(path: Path) -> None:
         file.write(bytes([byte ^ 0xFF]))
 
 
+@pytest.mark.slow
 def test_query_fails_over_from_corrupt_replica(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(2, settings=SETTINGS)
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 2")

@@ -77,6 +77,7 @@ def test_consistency_any_needs_no_owner_and_hint_survives_crash(cluster: InProce
     assert values(first) == set(range(200, 230)), "writes that were rejected at consistency one were not stored"
 
 
+@pytest.mark.slow
 def test_lost_hints_are_repaired_and_warning_clears(cluster: InProcessCluster) -> None:
     small = {"hinted-handoff": [*QUICK["hinted-handoff"], "max-size = 4096"]}
     nodes = cluster.grow(3, settings=small)

@@ -36,6 +36,7 @@ def test_transfers_share_metadata_changes(cluster, monkeypatch):
     assert target.rows("SELECT count(v) FROM m", db="d")[0][1] == 40
 
 
+@pytest.mark.slow
 def test_a_write_that_the_waiting_receiver_misses_is_fetched(cluster, monkeypatch):
     monkeypatch.setattr(receiver, "_COMPLETION_S_PER_SHARD", 1.0)
     replicas = Replicas(cluster, 1)

@@ -47,6 +47,7 @@ def test_reads_avoid_a_paused_owner_and_an_owner_with_pending_hints(cluster):
     assert serving_owners(replicas) == [other]
 
 
+@pytest.mark.slow
 def test_repair_waits_for_hints_until_they_stall(cluster):
     replicas = Replicas(cluster, 2, OFTEN)
     first, second = replicas.owners
@@ -165,6 +166,7 @@ def test_tombstones_outlive_the_hints_of_every_node(cluster):
         assert node.call(lambda services: services.grace.machine_grace_ns()) == pytest.approx(112 * 3600e9, abs=1e8)
 
 
+@pytest.mark.slow
 def test_read_after_a_crash_waits_for_half_of_its_timeout_and_then_uses_another_owner(cluster):
     replicas = Replicas(cluster, 3, RARELY | {"cluster": ['shard-mapper-timeout = "6s"']})
     first, second, gone = replicas.owners
@@ -179,6 +181,7 @@ def test_read_after_a_crash_waits_for_half_of_its_timeout_and_then_uses_another_
     assert not cluster.network.count(RECENT_WRITES_PATH, source=first, target=first)
 
 
+@pytest.mark.slow
 def test_returning_node_is_compared_at_once_without_making_its_peers_stale(cluster):
     replicas = Replicas(cluster, 2)
     first, second = replicas.owners
@@ -191,6 +194,7 @@ def test_returning_node_is_compared_at_once_without_making_its_peers_stale(clust
     wait_stored(replicas, first, [0, 1], 1)
 
 
+@pytest.mark.slow
 def test_dropped_shard_does_not_disturb_the_comparison_of_others(cluster):
     replicas = Replicas(cluster, 2, RARELY | {"data": ['keep-dropped = "0s"']})
     first, second = replicas.owners

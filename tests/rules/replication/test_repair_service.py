@@ -82,6 +82,7 @@ def test_one_repair_fetches_every_measurement_and_reports_it(cluster):
     assert after["bytes"] > 0
 
 
+@pytest.mark.slow
 def test_rows_are_not_fetched_again_while_the_peer_is_behind(cluster):
     replicas = Replicas(cluster, 2, OFTEN)
     first, second = replicas.owners
@@ -151,6 +152,7 @@ def test_a_failure_is_reported_only_until_it_is_overcome(cluster, end):
     assert end == "dropped" or wait_until(lambda: replicas.stored(first) == [0, 1], "the replica is complete")
 
 
+@pytest.mark.slow
 def test_slow_or_dead_owner_does_not_delay_repair_from_another(cluster):
     replicas = Replicas(cluster, 3, OFTEN)
     first, second, third = replicas.owners
@@ -231,6 +233,7 @@ def test_owner_whose_hints_were_lost_pulls_from_every_other_owner(cluster):
     assert "repair after lost hints failed" in first.log and "internal error" not in first.log
 
 
+@pytest.mark.slow
 def test_crash_repairs_only_the_recent_writes_of_that_coordinator(cluster):
     replicas = Replicas(cluster, 3, RARELY | {"cluster": ['write-timeout = "4s"', 'shard-writer-timeout = "3s"']})
     first, second, gone = replicas.owners

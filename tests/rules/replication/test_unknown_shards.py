@@ -111,6 +111,7 @@ def test_read_waits_for_an_election_only_if_it_must_and_gives_up(cluster, replic
     assert (cluster.network.count(BARRIER, source=reader) > 6) == retries
 
 
+@pytest.mark.slow
 def test_leader_is_asked_once_and_only_if_a_shard_group_could_be_missing(cluster):
     meta, reader, _ = with_meta_node(cluster, 2)
     create(cluster, meta, 2)
@@ -148,6 +149,7 @@ def test_single_node_confirms_its_shards_without_writing_to_disk(cluster):
     assert len(synced) < 20
 
 
+@pytest.mark.slow
 def test_continuous_query_reads_at_the_level_of_its_retention_policy(cluster):
     leader, _, third = cluster.grow(3)
     create(cluster, leader, 2)

@@ -130,6 +130,7 @@ def test_a_limit_below_the_current_group_keeps_it_and_warns(cluster, age):
     assert node.status()["problems"] == []
 
 
+@pytest.mark.slow_except(count=[1])
 @pytest.mark.parametrize("count", [1, 3])
 def test_unflushed_rows_count_with_the_size_that_they_will_have(cluster, count):
     node = cluster.grow(count)[0]
@@ -165,6 +166,7 @@ def test_deleted_points_do_not_displace_the_history(cluster):
     assert ages(node) == [5, 4, 3, 2, 1, 0]
 
 
+@pytest.mark.slow
 def test_files_that_overlap_without_repeating_rows_count_fully(cluster):
     (node,) = start(cluster, clauses="MAX SIZE 1MB")
     for age, source in itertools.product((2, 1, 0), "ab"):
@@ -193,6 +195,7 @@ def test_future_points_do_not_displace_the_history(cluster):
     assert "points with future timestamps" in node.status()["problems"][0]
 
 
+@pytest.mark.slow
 def test_the_wal_stays_small_although_another_database_is_not_flushed(cluster):
     node = cluster.add().start()
     node.rows("CREATE DATABASE slow; CREATE DATABASE d WITH SHARD DURATION 1h MAX SIZE 20MB")

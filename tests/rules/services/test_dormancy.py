@@ -2,6 +2,8 @@
 
 import shutil
 
+import pytest
+
 from tests.live.daemons import wait_until
 
 
@@ -26,6 +28,7 @@ def test_an_idle_node_wakes_up_rarely(cluster):
     assert 0 < len(wakeups) < 500  # Raft's heartbeats alone would be 1,200.
 
 
+@pytest.mark.slow
 def test_an_idle_node_does_not_write_its_raft_journal(cluster):
     node = cluster.add(monitored=True).start()
     cluster.advance(80)
@@ -35,6 +38,7 @@ def test_an_idle_node_does_not_write_its_raft_journal(cluster):
     assert journal.read_bytes() == before
 
 
+@pytest.mark.slow
 def test_a_dormant_node_admits_peers_and_notices_their_failure(cluster):
     first = dormant(cluster)
     began_s = cluster.now_s
@@ -49,6 +53,7 @@ def test_a_dormant_node_admits_peers_and_notices_their_failure(cluster):
     assert cluster.now_s - began_s < 3
 
 
+@pytest.mark.slow
 def test_a_dormant_node_runs_a_new_continuous_query_on_time(cluster):
     node = dormant(cluster)
     node.rows("CREATE CONTINUOUS QUERY c ON d BEGIN SELECT count(v) INTO n FROM m GROUP BY time(2s) END")

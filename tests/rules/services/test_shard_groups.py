@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
 
@@ -33,6 +35,7 @@ def stats(daemon: Daemon, module: str) -> dict[str, int]:
     return dict(zip(series["columns"], series["values"][0], strict=True))
 
 
+@pytest.mark.slow
 def test_expired_groups_and_directories_are_deleted_on_every_owner(cluster: InProcessCluster) -> None:
     data = ['cache-snapshot-write-cold-duration = "1s"', 'keep-dropped = "0s"']
     nodes = cluster.grow(3, settings={**SETTINGS, "data": data})

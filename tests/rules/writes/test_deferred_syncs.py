@@ -56,6 +56,7 @@ def test_a_restart_syncs_what_a_crash_has_left_in_the_page_cache(cluster):
     assert times(node.start()) == [0, 1]
 
 
+@pytest.mark.slow_except(count=[1])
 @pytest.mark.parametrize("count", [1, 3])
 def test_steady_writes_share_one_sync_per_interval(cluster, count):
     nodes = start(cluster, count=count)
