@@ -68,7 +68,7 @@ class DayFile:
     def __init__(self, path: Path, day: str, schema: Any) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
         self.day = day
-        self._writer = pq.ParquetWriter(path, schema, compression="zstd")
+        self._writer = pq.ParquetWriter(path, schema, compression="zstd", data_page_version="1.0")
         self._waiting: list[Any] = []
         self._rows = 0
 

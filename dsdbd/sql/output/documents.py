@@ -205,7 +205,9 @@ class ParquetTable(TableDocument):
 
         self._schema = distinct_names(schema)
         try:
-            self._writer = pyarrow.parquet.ParquetWriter(self._sink, self._schema, compression="zstd")
+            self._writer = pyarrow.parquet.ParquetWriter(
+                self._sink, self._schema, compression="zstd", data_page_version="1.0"
+            )
         except pa.ArrowException as error:
             raise RequestError(
                 f"Parquet does not support the type of a column: {error}; CAST it in the statement"

@@ -13,7 +13,12 @@ import pyarrow.parquet as pq
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.segment.format import NANOS, TIME, VERSION
 
-COMPRESSION: dict[str, Any] = {"version": "2.6", "compression": "zstd", "write_page_checksum": True}
+COMPRESSION: dict[str, Any] = {
+    "version": "2.6",
+    "data_page_version": "1.0",  # The compiled decoder reads only this version, and pyarrow 27 has another default.
+    "compression": "zstd",
+    "write_page_checksum": True,
+}
 PLAIN = "PLAIN"
 DICTIONARY = "RLE_DICTIONARY"
 DELTA = "DELTA_BINARY_PACKED"

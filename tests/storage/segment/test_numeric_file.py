@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+from functools import partial
 from itertools import product
 
 import numpy as np
@@ -94,7 +95,9 @@ def everything(path):
     )
 
 
-def test_numeric_segments_of_both_formats_need_no_pyarrow_reader(tmp_path, monkeypatch):
+@pytest.mark.parametrize("default_pages", ["1.0", "2.0"])
+def test_numeric_segments_of_both_formats_need_no_pyarrow_reader(tmp_path, monkeypatch, default_pages):
+    monkeypatch.setattr(pq, "ParquetWriter", partial(pq.ParquetWriter, data_page_version=default_pages))
     paths = [path for path, _ in write_all_encodings(tmp_path)]
     for number in (FIRST_FORMAT, FORMAT):
         paths.append(tmp_path / f"format-{number}")
