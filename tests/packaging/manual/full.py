@@ -180,7 +180,7 @@ def test_ordinary_user_finds_a_node_with_tls(fresh: Host) -> None:
 
 
 def test_second_node_on_one_host(fresh: Host) -> None:
-    fresh.run(block(procedures.INSTALL, "dsdb-two"))
+    fresh.run(command(procedures.INSTALL, "ln -s dsdb"))
     flags = re.search(r"-join \S+ -invitation \S+", fresh.run("dsdb -unsafeSsl node invite"))
     assert flags
     settings = fresh.run("cat /usr/share/dsdb/dsdb.conf").replace("/var/lib/dsdb/", "/var/lib/dsdb/two/")
