@@ -18,14 +18,18 @@ from tests.live.replay.session import RECORDINGS, Session
 
 
 def steps_of(release: str) -> Iterator[str]:
-    """Yield the steps that a release supports."""
-    releases, is_supported = list(RELEASES), False
+    """Yield the steps that a release supports. The steps of the next release may be listed already."""
+    is_supported = False
     for line in Path(__file__).with_name("steps.txt").read_text().splitlines():
         if line.startswith(("since ", "only ")):
             word, first = line.split()
-            is_supported = release == first or (word == "since" and releases.index(release) > releases.index(first))
+            is_supported = release == first or (word == "since" and _numbers(release) > _numbers(first))
         elif line and not line.startswith("#") and is_supported:
             yield line
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(part) for part in version.split(".")]
 
 
 def add_compiled_modules(release: str) -> None:

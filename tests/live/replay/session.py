@@ -21,6 +21,7 @@ import duckdb
 import openpyxl
 import psycopg
 import pyarrow as pa
+import pyarrow.flight
 
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     from tests.live.daemons import Cluster
 
 RECORDINGS = Path(__file__).with_name("recordings")
-_PROSE = ("error", "message", "text")
+_PROSE = ("error", "error_message", "message", "report", "text")
 """The JSON keys whose wording can change."""
 _help: dict[tuple[Path, str], subprocess.CompletedProcess[str]] = {}
 """The help of each command, which is the same in the replays of all releases."""
@@ -85,6 +86,18 @@ class Session:
         second, expression = text.split(" ", 1)
         parameters = urllib.parse.urlencode({"time": second, "query": expression})
         return self.http(f"GET /prometheus/{self._database}/api/v1/query?{parameters}")
+
+    def flux(self, script: str) -> Any:
+        query = {"query": script, "dialect": {"annotations": ["datatype", "group", "default"]}}
+        return self.http(f"POST /api/v2/query {json.dumps(query)}")
+
+    def flight(self, ticket: str) -> Any:
+        with pyarrow.flight.connect(f"grpc://{self._node.address}") as client:
+            try:
+                table = client.do_get(pyarrow.flight.Ticket(ticket)).read_all()
+            except pa.ArrowException as error:
+                return {"error": "", "class": type(error).__name__}
+        return {"columns": [[one.name, str(one.type)] for one in table.schema], "rows": table.to_pylist()}
 
     def pgsql(self, statements: str) -> Any:
         node = self._node
