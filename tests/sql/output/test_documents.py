@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 from decimal import Decimal
+from functools import partial
 from typing import Any
 
 import pyarrow as pa
@@ -145,3 +146,12 @@ def test_error_after_rows_terminates_the_document() -> None:
     assert json.loads(text) == {"columns": [{"name": "a", "type": "bigint"}], "rows": [[1]], **error}
     assert DOCUMENTS["jsonl"]().failure(error) == b'{"error":"gone","code":"unavailable"}\n'
     assert DOCUMENTS["csv"]().failure(error) == b""
+
+
+def test_parquet_does_not_depend_on_the_default_page_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    def with_default(version: str) -> bytes:
+        with monkeypatch.context() as patch:
+            patch.setattr(pa.parquet, "ParquetWriter", partial(pa.parquet.ParquetWriter, data_page_version=version))
+            return written("parquet", pa.table({"v": [1.5, None]}))
+
+    assert with_default("2.0") == with_default("1.0")
