@@ -72,6 +72,8 @@ class Call(msgspec.Struct, frozen=True):
 
 def written_name(text: bytes, start: int) -> str:
     """Return the user's name for the call at an offset of a translation, or "" if the translation has kept it."""
+    if start >= len(text):  # A call that the parser generates, as for INTERVAL 1 DAY, has no offset.
+        return ""
     found = _COMMENT.search(text, max(start - _MAX_COMMENT_BYTES, 0), start)
     return found[1].decode() if found else ""
 

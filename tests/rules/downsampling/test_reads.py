@@ -1,6 +1,7 @@
 """InfluxQL, SQL, PromQL, exports and backups of downsampled data, compared with a database of the raw points."""
 
 import json
+from pathlib import Path
 
 import pytest
 
@@ -12,6 +13,7 @@ from tests.rules.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is
 
 ALL = f"time >= {START}s AND time < {END}s"
 DAILY = f"SELECT count(*), mean(*), stddev(v), min(v), first(*) FROM m WHERE {ALL} GROUP BY time(1d), *"
+SQL_SYNTAX = Path(__file__).with_name("sql_syntax.txt").read_text().splitlines()
 
 
 @pytest.fixture(scope="module")
@@ -108,6 +110,15 @@ def test_sql_aggregates_are_unchanged(node, text, dialect):
     assert "error" not in found
     assert is_close(found, raw)
     assert not warned
+
+
+@pytest.mark.slow_except(number=[0])
+@pytest.mark.parametrize("number", range(len(SQL_SYNTAX)))
+def test_sql_syntax_has_the_same_result(node, number):
+    """For much of this syntax, the parser generates calls that have no position in the text."""
+    (found, _), (raw, _) = (sql(node, SQL_SYNTAX[number], database) for database in ("d", "raw"))
+    assert raw["rows"]
+    assert is_close(found, raw), found
 
 
 @pytest.mark.parametrize(
