@@ -16,6 +16,7 @@ from tests.compatibility.histories.downsampled import downsampled
 from tests.compatibility.histories.player import SETTINGS, Player
 from tests.compatibility.histories.steps import is_at_least
 from tests.live.daemons import Daemon, wait_until
+from tests.live.feature_level import has_newest_level
 from tests.live.released import released_environ
 
 if TYPE_CHECKING:
@@ -100,10 +101,10 @@ def _unexplained(report: Report, release: str, step: Step, lines: list[str]) -> 
 
 def _play(daemon: Daemon, steps: dict[int, Step], copy: Path | None = None) -> dict[int, Outcome]:
     try:
-        logged = len(daemon.log)
+        has_run_before = bool(daemon.log)
         player = Player(daemon.start(), copy)
-        if logged:  # Until the upgrade is complete, the node stores data as the release did.
-            wait_until(lambda: "feature level raised" in daemon.log[logged:], "the upgrade is complete", 60)
+        if has_run_before:  # Until the upgrade is complete, the node stores data as the release did.
+            wait_until(lambda: has_newest_level(daemon), "the upgrade is complete", 60)
         return {number: player(step) for number, step in steps.items()}
     finally:
         daemon.kill()

@@ -16,6 +16,7 @@ from tests.helpers.examples import by_profile
 from tests.inputs.prometheus.requests import series
 from tests.live.cluster import dashboard
 from tests.live.daemons import wait_until
+from tests.live.feature_level import has_newest_level
 from tests.live.released import RELEASES, released_environ
 from tests.reference.promql.api import Api
 from tests.rules.downsampling import history
@@ -122,7 +123,7 @@ def test_every_node_answers_at_every_stage(cluster, version):
             refreshed.result()
             wait_until(lambda: not any(b"is down" in one.get("/health").body for one in nodes), "all nodes are up")
             if number == len(nodes):
-                wait_until(lambda: any("feature level raised" in one.log for one in nodes), "the upgrade is complete")
+                wait_until(lambda: any(map(has_newest_level, nodes)), "the upgrade is complete")
             clients.refresh(nodes, f"node {number} is upgraded")
             clients.wait_for_scrapes(nodes)
 
