@@ -61,6 +61,12 @@ def run(seed: int, nodes: int, count: int, root: Path) -> Report:
             "ELSE list_max([start FOR start IN [origin + to_months(date_sub('month', origin, moment) + shift) "
             "FOR shift IN [-2, -1, 0, 1]] IF start <= moment]) END"
         )
+        reference.execute(
+            "CREATE TEMP MACRO time_bucket(width, moment) AS system.main.time_bucket(width, moment), "
+            "(width, moment, origin) AS system.main.time_bucket(width, moment, origin), "
+            # DSDB casts a TIMESTAMP to TIMESTAMPTZ if there is a zone, whereas DuckDB finds no matching function.
+            "(width, moment TIMESTAMPTZ, zone VARCHAR) AS system.main.time_bucket(width, moment, zone)"
+        )
         _change(chance, system, tables, points=400, flush=True)
         for number in range(count):
             if number % _STATEMENTS_PER_CHANGE == 0:
