@@ -44,7 +44,7 @@ def states(rng, size):
     return {
         "text": np.array(["", "on", "é"])[phase % 3],
         "flag": phase % 4 == 1,
-        "setpoint": rng.random(size)[(rng.random(size) < 0.03).cumsum()],
+        "setpoint": rng.random(size)[(rng.random(size) < 0.03).cumsum() % size],
         "code": rng.choice([0, 1, 2, 404], size),
     }
 
