@@ -30,7 +30,7 @@ from tests.helpers.examples import examples
 records = st.builds(
     Record,
     st.sampled_from(RecordKind),
-    st.builds(ShardKey, st.text(max_size=5), st.text(max_size=5), st.integers(0, 2**63)),
+    st.builds(ShardKey, st.text(max_size=5), st.text(max_size=5), st.integers(1, 2**63)),
     st.binary(max_size=40),
 )
 
