@@ -42,17 +42,21 @@ class Key(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """A shard group's shards in hash order, its partition tag, and the values of the tag that it spreads."""
+    """A shard group's shards in hash order, its partition tag, the values that it spreads, and its salt."""
 
     shard_ids: Sequence[int]
     tag: str | None
     spread: Sequence[str]
+    salt: int
 
     def shard_of(self, key: Key) -> int:
         value = dict(key.tags).get(self.tag)
-        hashed = key.series if value is None or value in self.spread else value
-        digest = hashlib.blake2b(hashed.encode(), digest_size=8).digest()
-        return self.shard_ids[int.from_bytes(digest, "little") % len(self.shard_ids)]
+        by_value = value is not None and value not in self.spread
+        digest = hashlib.blake2b((value if by_value else key.series).encode(), digest_size=8).digest()
+        hashed = int.from_bytes(digest, "little")
+        if by_value and self.salt:
+            hashed = hashed * (2 * self.salt + 1) * 0x9E3779B97F4A7C15 % 2**64 // 2**32
+        return self.shard_ids[hashed % len(self.shard_ids)]
 
 
 Points = dict[Key, Fields]

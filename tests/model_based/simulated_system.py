@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
+    from dsdbd.meta.state import MetaState
+
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class SimulatedNode(Node):
@@ -43,6 +45,9 @@ class SimulatedSystem(System):
 
     def restore(self, node: SimulatedNode, database: str) -> None:
         self._run_tool(node, "restore", *(() if database == DATABASE else ("-newdb", database)))
+
+    def _metadata(self, node: SimulatedNode) -> MetaState:
+        return node.call(lambda services: services.node.metadata.state)  # Not all of these nodes are voters.
 
     def _run_tool(self, node: SimulatedNode, *words: str) -> None:
         self.trace.append(f"  {node}: dsdb {' '.join(words)}")

@@ -15,12 +15,14 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 from tests.live.daemons import Cluster, Daemon, free_port, wait_until
 from tests.live.preloaded import module_starter, sql_worker_control
+from tests.live.voter_metadata import metadata_of
 from tests.model_based.reference import START, WEEK, Layout
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
     from pathlib import Path
 
+    from dsdbd.meta.state import MetaState
     from tests.live.preloaded import ForkedProcess
 
 DATABASE = "d"
@@ -164,7 +166,16 @@ class System:
                 shard_ids.setdefault((policy, week), []).append(shard_id)
         _, body = node.send("POST", "/sql", b"SELECT shard_id, partition_tag, spread_values FROM system.shards")
         partitions = {shard_id: partition for shard_id, *partition in json.loads(body)["rows"]}
-        return {group: Layout(ids, *partitions[ids[0]]) for group, ids in shard_ids.items()}
+        salts = {
+            group.shards[0].id: group.partition.salt
+            for policy in self._metadata(node).databases[database].policies.values()
+            for group in policy.shard_groups
+            if group.partition
+        }
+        return {group: Layout(ids, *partitions[ids[0]], salts.get(ids[0], 0)) for group, ids in shard_ids.items()}
+
+    def _metadata(self, node: Node) -> MetaState:
+        return metadata_of(node)
 
     def dropped_ids(self, node: Node) -> set[int]:
         return {row[0] for row in node.rows("SHOW DROPPED")}

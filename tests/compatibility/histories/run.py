@@ -16,8 +16,8 @@ from tests.compatibility.histories.downsampled import downsampled
 from tests.compatibility.histories.player import SETTINGS, Player
 from tests.compatibility.histories.steps import is_at_least
 from tests.live.daemons import Daemon, wait_until
-from tests.live.feature_level import has_newest_level
 from tests.live.released import released_environ
+from tests.live.voter_metadata import has_newest_level
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -16,8 +16,8 @@ from tests.helpers.examples import by_profile
 from tests.inputs.prometheus.requests import series
 from tests.live.cluster import dashboard
 from tests.live.daemons import wait_until
-from tests.live.feature_level import has_newest_level
 from tests.live.released import RELEASES, released_environ
+from tests.live.voter_metadata import has_newest_level
 from tests.reference.promql.api import Api
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import is_close
