@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 from dsdbd.system.memory import usage
 
@@ -36,9 +36,10 @@ usage.keep_freed_memory(usage.physical_memory_bytes())
 # Collection creates millions of objects that live until the end, so scanning them for garbage is wasted time.
 gc.disable()
 
-# A per-example deadline would depend on the load on the host.
-settings.register_profile("full", max_examples=100, deadline=None)
-settings.register_profile("quick", max_examples=20, deadline=None, derandomize=True)
+# A time limit for generating or running an example would depend on the host and its load.
+_UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile("full", _UNTIMED, max_examples=100)
+settings.register_profile("quick", _UNTIMED, max_examples=20, derandomize=True)
 settings.load_profile("full")
 
 _BEHIND_S = 3
