@@ -72,6 +72,14 @@ def test_privileges_follow_a_retention_policy_that_is_restored_under_another_nam
     assert [held(machine, "d", policy) for policy in ("p", "back")] == [[], ["WRITE"]]
 
 
+def test_a_later_token_of_the_same_name_inherits_nothing_on_a_dropped_object(machine):
+    assert machine.submit(c.CreateDatabase("unrelated")).ok and machine.submit(c.DropDatabase("unrelated", HOUR_NS)).ok
+    dropped = machine.submit(c.DropRetentionPolicy("d", "p", HOUR_NS)).index
+    for command in (c.DropToken("t"), c.CreateToken(Token("t", "new")), c.Undrop(dropped)):
+        assert machine.submit(command).ok
+    assert held(machine, "d", "p") == []
+
+
 @pytest.mark.parametrize("is_undone", [False, True])
 @pytest.mark.parametrize("drop", [c.DropRetentionPolicy("d", "p", HOUR_NS), c.DropDatabase("d", HOUR_NS)])
 @pytest.mark.parametrize(
