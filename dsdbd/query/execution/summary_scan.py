@@ -22,7 +22,7 @@ from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, SelectPlan, Shap
 from dsdbd.query.plan.subqueries import NestedPlan
 from dsdbd.query.plan.subquery_scope import read_range
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.query.summaries.checks import check_requirements, needs_raw_points
+from dsdbd.query.summaries.checks import check_reading, check_requirements, needs_raw_points
 from dsdbd.query.summaries.conditions import undecided
 from dsdbd.query.summaries.demands import AVERAGES, EXTREMES, READINGS, shape_for
 from dsdbd.query.summaries.field import ALL_STATES, FieldSummaries
@@ -80,11 +80,19 @@ class SummaryScan:
         needs_only_last = functions == {"last"} if self._is_aggregate else self._uses_whole and not is_copy(plan)
         self._bounds = {high + 1 for _, high in ranges} | {low for low, _ in ranges if not needs_only_last}
         """The timestamps before which a summary must be divided."""
+        # The read can go to another owner than the review, and 0.4.0 refuses queries only in the review.
+        is_like_0_4_0 = not (self._demands.reads_real or self._demands.reads_stored or is_copy(plan))
+        is_reading = is_like_0_4_0 and bool(self._fields) and functions <= READINGS and not plan.interval_ns
+        ends = {"first": self._times[0], "last": self._times[1] + 1}
+        self._reading_bounds = {ends[one] for one in functions or ["last"] * needs_only_last} if is_reading else set()
+        """The time bounds at which an owner that runs 0.4.0 would estimate a single point."""
         is_related = self._demands.combines_rows or any(len(one.fields) > 1 for one in self._demands.requirements)
         is_combined = is_related and not self._is_aggregate and not self._uses_whole
         is_joined = (every_row or len(self._fields) > 1) and (bool(measurement.filter_fields) or is_combined)
         self._joins_fields = is_joined and not is_copy(plan)
-        self._needs_same_points = self._joins_fields and (self._is_aggregate or self._demands.combines_rows)
+        self._needs_same_points = self._joins_fields and (
+            self._is_aggregate or self._demands.combines_rows or is_like_0_4_0
+        )
         self._checks_all = bool(self._demands.requirements or measurement.filter_fields) or is_joined
         self._grouped: tuple[SeriesSet, Any, Any] | None = None
 
@@ -151,6 +159,10 @@ class SummaryScan:
         """
         if not may_have_summaries(reader.summary(self._measurement.name).fields):
             return is_estimate
+        for bound_ns in self._reading_bounds:
+            if bound_ns <= MAX_TIME_NS and reader.between(bound_ns - 1, bound_ns) is not None:
+                for chunk in self._scan(reader, ALL_STATES, None, (bound_ns, bound_ns)):
+                    check_reading(chunk, self._summaries(chunk), bound_ns, is_start=bound_ns == self._times[0])
         if not self._checks_all and (is_estimate or (self._is_exact and self._is_aligned(reader))):
             return is_estimate
         for stored in self._scan(reader, ALL_STATES if self._checks_all else (), None):

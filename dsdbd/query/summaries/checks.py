@@ -13,7 +13,7 @@ from dsdbd.model.scan import ScanChunk
 from dsdbd.query.logical_plan import Demands, Expr, Requirement, Shape
 from dsdbd.query.summaries.conditions import undecided
 from dsdbd.query.summaries.field import FieldSummaries
-from dsdbd.query.summaries.stored_rows import row_ages
+from dsdbd.query.summaries.stored_rows import row_ages, row_counts
 
 FAILING_QUERIES = (
     "these kinds of query will fail on summarized fields that are not states: (1) percentile, median, mode, distinct, "
@@ -25,6 +25,7 @@ FAILING_QUERIES = (
 """The warning of EXPLAIN, which lists what ``check_requirements`` rejects."""
 _MAX_ERROR = 0.05
 _ADVICE = {
+    "reading": "finish the upgrade from 0.4.0",
     "times": "round the timestamps to buckets that are longer than the distance between the points",
     "decided": "compare with 0 or with a limit outside the range of the values",
     "direction": "use time buckets that are multiples of the downsampling interval",
@@ -57,8 +58,29 @@ def check_requirements(
             if all(demands.shapes.get(name, Shape()).states_ns == 1 for name in one.fields):
                 failures &= has_estimates | ~np.any([field.hides_state for field in used], axis=0)
         if failures.any():
-            where = f", for example at {np.datetime64(int((chunk.time_ns - ages)[failures][0]) // 10**9, 's')}Z"
-            raise needs_raw_points(one.subject, chunk.series.measurement, _ADVICE.get(one.kind, _USE_AGGREGATES), where)
+            raise _failure(one.kind, one.subject, chunk, failures)
+
+
+def check_reading(chunk: ScanChunk, fields: Mapping[str, FieldSummaries], bound_ns: int, *, is_start: bool) -> None:
+    """Raise NeedsRawPoints, as 0.4.0 does, if the point next to a time bound is an estimate of a fluctuating field."""
+    ages = row_ages(chunk)
+    before_ns, spacing_ns = bound_ns - (chunk.time_ns - ages), ages // np.maximum(row_counts(chunk) - 1, 1)
+    # If the time range has only the first or the last point of a summary, that point is real.
+    is_divided = (before_ns > 0) & ((ages - before_ns + 1 if is_start else before_ns) > spacing_ns)
+    with np.errstate(all="ignore"):
+        failures = is_divided & np.any([_fluctuates(field) for field in fields.values() if field.is_number], axis=0)
+    if failures.any():
+        raise _failure("reading", "a single reading of a field that fluctuates", chunk, failures)
+
+
+def _fluctuates(field: FieldSummaries) -> Any:
+    is_wide = np.sqrt(field["m2"] * field.counts) > _MAX_ERROR * np.abs(field.floats("sum"))
+    return field.is_lossy & is_wide & ~field.has_one_direction & ~field.has_one_reset
+
+
+def _failure(kind: str, subject: str, chunk: ScanChunk, failures: Any) -> NeedsRawPoints:
+    where = f", for example at {np.datetime64(int((chunk.time_ns - row_ages(chunk))[failures][0]) // 10**9, 's')}Z"
+    return needs_raw_points(subject, chunk.series.measurement, _ADVICE.get(kind, _USE_AGGREGATES), where)
 
 
 def _failures(one: Requirement, fields: Mapping[str, FieldSummaries], holds: Callable[[Expr], Any] | None) -> Any:

@@ -123,14 +123,14 @@ def test_every_node_answers_at_every_stage(cluster, version):
             refreshed.result()
             wait_until(lambda: not any(b"is down" in one.get("/health").body for one in nodes), "all nodes are up")
             if number == len(nodes):
-                wait_until(lambda: any(map(has_newest_level, nodes)), "the upgrade is complete")
+                wait_until(lambda: all(map(has_newest_level, nodes)), "the upgrade is complete")
             clients.refresh(nodes, f"node {number} is upgraded")
             clients.wait_for_scrapes(nodes)
 
     new, problems = {panel: found for _, panel, found in clients.seen}, {}
     for stage, panel, found in clients.seen:
         if not is_allowed(panel, found, raw[panel], old[panel], new[panel]):
-            error = found if isinstance(found, str) else "the result differs"
+            error = found if isinstance(found, str) else f"the result differs: {found!s:.500}"
             problems.setdefault(panel, {}).setdefault(error, []).append(stage)
     if problems:
         pytest.fail("\n".join(f"{panel}\n  {errors}" for panel, errors in problems.items()), pytrace=False)

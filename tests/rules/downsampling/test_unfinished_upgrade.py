@@ -24,17 +24,17 @@ def feature_level(level):
         yield
 
 
-def write_summary(node):
-    """Write the summary that 0.3.0 stores for an hour of noise."""
+def write_summary(node, field="v", count=360):
+    """Write the summary that 0.3.0 stores for an hour of noise. Only the last ``count`` rows have the field."""
     rng = random.Random(1)
-    values = [rng.uniform(0, 100) for _ in range(360)]
-    states = {"count": "360i", "sum": sum(values), "m2": sum((one - sum(values) / 360) ** 2 for one in values)}
+    values = [rng.uniform(0, 100) for _ in range(count)]
+    states = {"count": f"{count}i", "sum": sum(values), "m2": sum((one - sum(values) / count) ** 2 for one in values)}
     states["fall"] = sum(max(before - after, 0) for before, after in pairwise(values))
     for name, value in (("first", values[0]), ("min", min(values)), ("max", max(values))):
-        states |= {name: value, f"{name}age": f"{(359 - values.index(value)) * 10**10}i"}
-    fields = ",".join(f"__summary_{name}_float__v={value}" for name, value in states.items())
+        states |= {name: value, f"{name}age": f"{(count - 1 - values.index(value)) * 10**10}i"}
+    fields = ",".join(f"__summary_{name}_float__{field}={value}" for name, value in states.items())
     history.create(node)
-    history.write(node, [f"m {fields},__summary_rows_3600s__=360i,v={values[-1]} {START + 3590}"])
+    history.write(node, [f"m {fields},__summary_rows_3600s__=360i,{field}={values[-1]} {START + 3590}"])
 
 
 def counts(node):
@@ -67,3 +67,34 @@ def test_last_is_estimated_while_a_node_may_run_0_4_0(cluster):
         node.stop()
     node.start()
     wait_until(lambda: times() <= 4, "only real points are returned")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT first(v) FROM m WHERE time >= {}s",
+        "SELECT last(v) FROM m WHERE time < {}s",
+        "SELECT v FROM m WHERE time < {}s ORDER BY time DESC LIMIT 1",
+    ],
+)
+def test_reading_inside_a_summary_is_refused_while_a_node_may_run_0_4_0(cluster, text):
+    """After an upgraded owner has reviewed a query, a failover can send the read to one that estimates the reading."""
+    with feature_level(10):
+        node = cluster.add().start()
+        write_summary(node)
+        assert "a single reading of a field that fluctuates" in result(node, text.format(START + 1437)).get("error", "")
+        assert "series" in result(node, text.format(START if "first" in text else START + HOUR))
+        node.stop()
+    node.start()
+    wait_until(lambda: "series" in result(node, text.format(START + 1437)), "a real reading is returned")
+
+
+def test_fields_with_different_points_are_not_combined_while_a_node_may_run_0_4_0(cluster):
+    with feature_level(10):
+        node = cluster.add().start()
+        write_summary(node)
+        write_summary(node, "w", 100)
+        assert "missing from some points" in result(node, "SELECT v + w FROM m").get("error", "")
+        node.stop()
+    node.start()
+    wait_until(lambda: "series" in result(node, "SELECT v + w FROM m"), "the stored points are combined")
