@@ -69,9 +69,12 @@ test: setup      ## run the static checks and the fast tests; for one package: m
 	$(PYTEST) -m 'not slow' -n logical --maxprocesses=8 $(PYTEST_FLAGS) $(TESTS); tests=$$?; \
 	wait $$checks || { echo 'The static checks failed. To repeat them, run `make check`.'; exit 1; }; exit $$tests
 
-# Many of these tests wait for daemons, so two cores can serve four workers.
+# Many of these tests wait for daemons, so two cores can serve four workers. The fault campaign runs alone afterwards,
+# because its clients keep their rate when the nodes fall behind. Exit status 5 means that the flags selected no test.
+CAMPAIGN := tests/fault/test_short_campaign.py
 test-system: setup ## run the remaining tests: real processes, clients, packages, upgrades and faults
-	$(PYTEST) -m slow -n 4 $(PYTEST_FLAGS) $(TESTS)
+	$(PYTEST) -m slow -n 4 --ignore=$(CAMPAIGN) $(PYTEST_FLAGS) $(TESTS); tests=$$?; \
+	$(if $(filter-out fault,$(PACKAGE)),,$(PYTEST) -m slow $(PYTEST_FLAGS) $(CAMPAIGN) || [ $$? = 5 ] &&) exit $$tests
 
 # PARTS selects from suites, histories and recordings. PYTEST_FLAGS applies to the suites, and SEED and N to the histories.
 compatibility: setup ## check that programs for the releases keep working: make compatibility RELEASES=0.4.0 PARTS=suites
