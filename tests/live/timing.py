@@ -30,6 +30,8 @@ EAGER_SUMMARIES = {
     "dsdbd.services.downsampling._DISK_BLOCK_BYTES": 10**12,
 }
 """The constants that make a node summarize any two points, even if that saves no space."""
+AUTOMATIC_BACKUP_S = 90.0
+"""The time to wait for an automatic backup. It has a low priority, so it gets a tenth of another test's CPU share."""
 _MAX_STALL_S = 0.15
 """Much shorter than the timeouts of failure detection, so a stalled cluster must remain healthy."""
 _MAX_INTERVAL_S = 1.0

@@ -8,6 +8,7 @@ import pytest
 
 from tests.live.backup.programs import must_run
 from tests.live.daemons import wait_until
+from tests.live.timing import AUTOMATIC_BACKUP_S
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -37,7 +38,7 @@ def test_automatic_backup_reports_failure_and_recovers(cluster: Cluster, tmp_pat
     assert missing == f"the last backup, by {node.address}, failed: {reason}. It will be retried automatically"
     assert "backup" in [check["name"] for check in node.get("/health", **ADMIN).json["checks"]]
     path.mkdir(parents=True)
-    wait_until(lambda: (path / "meta.01").exists(), "a regular and a quick backup exist")
+    wait_until(lambda: (path / "meta.01").exists(), "a regular and a quick backup exist", 2 * AUTOMATIC_BACKUP_S)
     must_run("restore", "-verify", path)
     assert not [one for one in status()["problems"] if "backup" in one]
     found = status()["backup"]

@@ -18,6 +18,7 @@ from tests.helpers.certificates import make_certificate
 from tests.helpers.tools import needs
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import wait_until
+from tests.live.timing import AUTOMATIC_BACKUP_S
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -153,8 +154,8 @@ def test_automatic_backups_report_a_full_quota(minio: Minio, cluster: Cluster) -
     def status() -> Any:
         return node.get("/cluster/status").json
 
-    wait_until(lambda: (status()["backup"] or {}).get("age_s") is not None, "a backup is complete")
+    wait_until(lambda: (status()["backup"] or {}).get("age_s") is not None, "a backup is complete", AUTOMATIC_BACKUP_S)
     quota = json.dumps({"quota": 100, "size": 100, "quotatype": "hard"}).encode()
     assert minio.request("PUT", "/minio/admin/v3/set-bucket-quota?bucket=automatic", quota)
-    wait_until(lambda: [one for one in status()["problems"] if "Bucket quota exceeded" in one], "the reason is shown")
+    wait_until(lambda: "Bucket quota exceeded" in str(status()["problems"]), "the reason is shown", AUTOMATIC_BACKUP_S)
     must_run("restore", "-verify", place)
