@@ -138,6 +138,16 @@ def test_sole_voter_changes_address_and_peers_follow(cluster: InProcessCluster) 
     second.rows("CREATE DATABASE e")
 
 
+@pytest.mark.slow
+def test_vote_moves_as_soon_as_the_address_is_registered(
+    cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dsdbd.cluster.membership.renaming.member._FIRST_PAUSE_S", 3600.0)
+    nodes = cluster.grow(3)
+    move(next(node for node in nodes if node is not cluster.leader()))
+    wait_known(cluster)
+
+
 def test_each_of_two_voters_changes_address(cluster: InProcessCluster) -> None:
     first, second = cluster.grow(2)
     first.rows("CREATE DATABASE d WITH REPLICATION 2")

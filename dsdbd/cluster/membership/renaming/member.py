@@ -54,7 +54,7 @@ class Renaming:
             if former:
                 node.health.register_warnings("address", self._problems)
                 group.create_task(self._announce(AddressChange(node.uuid, former, node.addresses.tcp), registering))
-                group.create_task(self._change_vote())
+                group.create_task(self._change_vote(registering))
 
     async def _announce(self, change: AddressChange, registering: asyncio.Task[None]) -> None:
         """Keep announcing this node's new address until the metadata on every peer has it.
@@ -100,16 +100,18 @@ class Renaming:
             return []
         return [f"this node still votes under its previous address {self._vote}: {self._reason}"]
 
-    async def _change_vote(self) -> None:
+    async def _change_vote(self, registering: asyncio.Task[None]) -> None:
+        """Retry until the vote has moved. The leader refuses until ``registering`` is done, which ends the pause."""
         pause_s = _FIRST_PAUSE_S
         while (raft := self._node.metadata.raft) is not None and self._has_former_vote():
+            was_registered = registering.done()
             try:
                 await self._change_vote_once(raft)
             except DSDBError as error:
                 if self._reason != error.message:
                     self._reason = error.message
                     log.info("vote stays with the former address", address=self._vote, reason=error.message)
-                await asyncio.sleep(pause_s)
+                await (asyncio.sleep(pause_s) if was_registered else asyncio.wait([registering], timeout=pause_s))
                 pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)
 
     async def _change_vote_once(self, raft: RaftNode) -> None:
