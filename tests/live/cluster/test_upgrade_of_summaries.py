@@ -19,7 +19,7 @@ from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, END, HOUR, RAW_FROM, START
 from tests.rules.promql.test_metrics import write_exponential, write_native
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 TIMES_MS = range((RAW_FROM - HOUR) * 1000, (RAW_FROM + HOUR) * 1000, 600_000)
 """Scrapes on both sides of the boundary between summaries and raw points."""
 PROMQL = ("histogram_quantile(0.9, sum by (le) (rate(rpc_bucket[1h])))", "rpc_count", "rate(classic_bucket[1h])", "up")

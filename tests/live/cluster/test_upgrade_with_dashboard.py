@@ -22,7 +22,7 @@ from tests.reference.promql.api import Api
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import is_close
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 FILES = [Path(__file__).with_name("dashboard.txt"), *map(Path, os.environ.get("MORE_PANELS", "").split())]
 
 
