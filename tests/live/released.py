@@ -17,7 +17,7 @@ import pytest
 from tests.helpers.tools import require
 from tests.live.preloaded import RELEASE_DIRECTORIES
 
-RELEASES = {"0.1.0": "b1a06ce", "0.2.0": "4f452216", "0.3.0": "f155b458", "0.4.0": "3f984127"}
+RELEASES = {"0.1.0": "b1a06ce", "0.2.0": "4f452216", "0.3.0": "f155b458", "0.4.0": "3f984127", "0.5.0": "9e9623d2"}
 """The commit of each release. The first two releases report their version as 0.1.0."""
 FIRST_RELEASE = RELEASES["0.1.0"]
 _ROOT = Path(__file__).parents[2]
