@@ -80,11 +80,12 @@ class SummaryScan:
         needs_only_last = functions == {"last"} if self._is_aggregate else self._uses_whole and not is_copy(plan)
         self._bounds = {high + 1 for _, high in ranges} | {low for low, _ in ranges if not needs_only_last}
         """The timestamps before which a summary must be divided."""
-        # The read can go to another owner than the review, and 0.4.0 refuses queries only in the review.
+        # The review and the read can go to different owners, and 0.4.0 rejects queries only in the review.
         is_like_0_4_0 = not (self._demands.reads_real or self._demands.reads_stored or is_copy(plan))
         is_reading = is_like_0_4_0 and bool(self._fields) and functions <= READINGS and not plan.interval_ns
         ends = {"first": self._times[0], "last": self._times[1] + 1}
-        self._reading_bounds = {ends[one] for one in functions or ["last"] * needs_only_last} if is_reading else set()
+        selectors = {"last"} if needs_only_last else functions
+        self._reading_bounds = {ends[one] for one in selectors} if is_reading else set()
         """The time bounds at which an owner that runs 0.4.0 would estimate a single point."""
         is_related = self._demands.combines_rows or any(len(one.fields) > 1 for one in self._demands.requirements)
         is_combined = is_related and not self._is_aggregate and not self._uses_whole

@@ -101,7 +101,7 @@ class Renaming:
         return [f"this node still votes under its previous address {self._vote}: {self._reason}"]
 
     async def _change_vote(self, registering: asyncio.Task[None]) -> None:
-        """Retry until the vote has moved. The leader refuses until ``registering`` is done, which ends the pause."""
+        """Retry until the vote has moved, and immediately after ``registering``, which the leader requires."""
         pause_s = _FIRST_PAUSE_S
         while (raft := self._node.metadata.raft) is not None and self._has_former_vote():
             was_registered = registering.done()
