@@ -10,8 +10,6 @@ from tests.live.daemons import wait_until
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import HOUR, START, promql, result, sql
 
-pytestmark = pytest.mark.slow
-
 RANGE = f"time >= {START}s AND time < {START + HOUR}s"
 HALVES = f"SELECT count(v) FROM m WHERE {RANGE} GROUP BY time(30m)"
 
@@ -41,6 +39,7 @@ def counts(node):
     return [count for _, count in result(node, HALVES)["series"][0]["values"]]
 
 
+@pytest.mark.slow
 def test_nothing_is_estimated_while_a_node_may_run_0_3_0(cluster):
     with feature_level(3):
         node = cluster.add().start()
@@ -55,6 +54,7 @@ def test_nothing_is_estimated_while_a_node_may_run_0_3_0(cluster):
     wait_until(lambda: counts(node) == [180, 180], "points are estimated")
 
 
+@pytest.mark.slow
 def test_last_is_estimated_while_a_node_may_run_0_4_0(cluster):
     def times():
         found = result(node, f"SELECT last(v) FROM m WHERE {RANGE} GROUP BY time(1m) fill(none)")
@@ -77,8 +77,8 @@ def test_last_is_estimated_while_a_node_may_run_0_4_0(cluster):
         "SELECT v FROM m WHERE time < {}s ORDER BY time DESC LIMIT 1",
     ],
 )
-def test_reading_inside_a_summary_is_refused_while_a_node_may_run_0_4_0(cluster, text):
-    """After an upgraded owner has reviewed a query, a failover can send the read to one that estimates the reading."""
+def test_reading_inside_a_summary_is_rejected_while_a_node_may_run_0_4_0(cluster, text):
+    """After an upgraded owner has reviewed a query, the read can fail over to an owner that estimates the reading."""
     with feature_level(10):
         node = cluster.add().start()
         write_summary(node)
@@ -89,6 +89,7 @@ def test_reading_inside_a_summary_is_refused_while_a_node_may_run_0_4_0(cluster,
     wait_until(lambda: "series" in result(node, text.format(START + 1437)), "a real reading is returned")
 
 
+@pytest.mark.slow
 def test_fields_with_different_points_are_not_combined_while_a_node_may_run_0_4_0(cluster):
     with feature_level(10):
         node = cluster.add().start()
